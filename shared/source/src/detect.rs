@@ -32,6 +32,8 @@ pub struct Detected {
     pub settings: ReleaseSettings,
     /// As [`ReleaseSettings::data_folders`], without those of its image.
     pub data_folders: Option<BTreeSet<String>>,
+    /// Those that its Dockerfile declares, for people. Only the build knows those of the base image.
+    pub dockerfile_volumes: Vec<String>,
     /// As [`ReleaseSettings::database_variables`].
     pub database_variables: BTreeSet<DatabaseVariables>,
     /// The files that decided it, e.g. `requirements.txt, Procfile`.
@@ -144,6 +146,11 @@ fn with_manifest(
     let storage = folder.zip(ruby::sqlite_folder(files)).map(|(folder, storage)| format!("{folder}/{storage}"));
     Ok(Detected {
         data_folders: (manifest.container.image_volumes != Some(false)).then(|| storage.into_iter().collect()),
+        dockerfile_volumes: if builder.name() == "dockerfile" {
+            own_image::volumes(files, &manifest)
+        } else {
+            Vec::new()
+        },
         database_variables: database::variables(files, &manifest),
         language,
         builder,

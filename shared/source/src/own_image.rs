@@ -37,6 +37,11 @@ pub(super) fn working_folder(files: &Inspection, manifest: &Manifest) -> Option<
     Some(dockerfile.working_folder()?.trim_end_matches('/').to_owned())
 }
 
+pub(super) fn volumes(files: &Inspection, manifest: &Manifest) -> Vec<String> {
+    let dockerfile = files.text(path_of(files, manifest)).and_then(|text| Dockerfile::parse(text).ok());
+    dockerfile.iter().flat_map(Dockerfile::volumes).map(str::to_owned).collect()
+}
+
 /// The commands of a Procfile become the arguments of the image's `ENTRYPOINT`, which may start the same server for each of them. That
 /// is refused for an app that `is_new`.
 pub(super) fn check_entrypoint(

@@ -103,7 +103,9 @@ struct Needs {
 }
 
 impl Needs {
-    fn of(Detected { manifest, processes, settings, data_folders, .. }: &Detected) -> anyhow::Result<Self> {
+    fn of(
+        Detected { manifest, processes, settings, data_folders, dockerfile_volumes, .. }: &Detected,
+    ) -> anyhow::Result<Self> {
         let (scale, mut servos) = (initial_scale(&manifest.scale).map_err(anyhow::Error::msg)?, BTreeMap::new());
         for process in processes.keys().filter(|name| **name != ProcessName::release()) {
             let own = scale.iter().find(|scale| scale.process.as_ref() == Some(process));
@@ -123,7 +125,7 @@ impl Needs {
         variables.extend(manifest.files.values().filter(|name| !manifest.env.contains_key(*name)).cloned());
         let mut volumes = Vec::from_iter(settings.volumes.values().map(|volume| volume.path.clone()));
         if volumes.is_empty() {
-            volumes.extend(data_folders.iter().flatten().cloned());
+            volumes.extend(data_folders.iter().flat_map(|folders| folders.iter().chain(dockerfile_volumes)).cloned());
         }
         Ok(Self { servos, databases, variables, volumes })
     }

@@ -90,6 +90,13 @@ impl Dockerfile {
         paths
     }
 
+    /// The paths of the last stage's `VOLUME`s.
+    pub fn volumes(&self) -> Vec<&str> {
+        let stage = self.instructions.iter().rev().take_while(|one| one.name != "FROM");
+        let words = stage.filter(|one| one.name == "VOLUME").flat_map(|one| one.rest.split(['[', ']', ',', '"', ' ']));
+        words.filter(|word| !word.is_empty()).collect()
+    }
+
     /// The last `WORKDIR`, of any stage, if it is an absolute path without variables.
     pub fn working_folder(&self) -> Option<&str> {
         let last = self.instructions.iter().rfind(|instruction| instruction.name == "WORKDIR")?;

@@ -171,3 +171,9 @@ fn only_a_file_that_adds_no_commands_to_one_tag_has_a_tag_to_follow() {
         assert_eq!(Dockerfile::parse(text).unwrap().only_tag(), expected, "{text}");
     }
 }
+
+#[test]
+fn volumes_are_those_of_the_last_stage_in_both_forms() {
+    let file = Dockerfile::parse("FROM a\nVOLUME /old\nFROM b\nVOLUME /c /d\nVOLUME [\"/a\", \"/b\"]\n").unwrap();
+    assert_eq!(file.volumes(), ["/a", "/b", "/c", "/d"]);
+}
