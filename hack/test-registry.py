@@ -39,6 +39,9 @@ USER, PASSWORD = "me", "only-for-this-test"
 # Answers with its file /page.
 SERVER = r"""open F, "/page"; $page = <F>; socket S, 2, 1, 0; bind S, pack("Snx12", 2, $ENV{PORT}); listen S, 50;
 while (accept C, S) { while (<C>) { last if /^\r$/ } print C "HTTP/1.0 200 OK\r\n\r\n$page"; close C }"""
+# Each image notes in its volume that it has run. One that fails does that first, as with a migration.
+WITH_DATA = r"""open F, "/page"; $page = <F>; open D, ">>/data/ran"; print D "$page;"; close D; exit 3 if $page eq "bad";
+""" + SERVER.replace('"/page"', '"/data/ran"')
 
 Json = dict[str, Any]
 
@@ -144,7 +147,7 @@ class Registry:
         perl = shutil.which("perl") or "perl"
         files = [perl, *re.findall(r"/\S+", output("ldd", perl).decode())]
         self.base = self.layer({file[1:]: Path(file).read_bytes() for file in files}, "gzip")
-        self.command = [perl, "-e", SERVER]
+        self.config: Json = {"Cmd": [perl, "-e", SERVER]}
 
     def send(self, method: str, path: str, body: Any = None, kind: str = "application/octet-stream") -> http.client.HTTPResponse:
         connection = http.client.HTTPConnection("127.0.0.1", Front.registry_port, blocksize=1 << 20)
@@ -187,10 +190,16 @@ class Registry:
         self.send("PUT", f"/v2/shop/manifests/{name or digest}", data, content["mediaType"])
         return {"mediaType": content["mediaType"], "digest": digest, "size": len(data)}
 
+    def push_with_data(self, page: str) -> None:
+        before = self.config
+        self.config = {"Cmd": [before["Cmd"][0], "-e", WITH_DATA], "Volumes": {"/data": {}}}
+        self.push("data", page)
+        self.config = before
+
     def push(self, tag: str | None, page: str, compression: str = "gzip", on: str = ARCHITECTURE, more: tuple[Json, str] | None = None) -> Json:
         top = self.layer({"page": page.encode(), "padding": secrets.token_bytes(200_000)}, compression)
         layers, place = [self.base, *filter(None, [more]), top], {"architecture": on, "os": "linux"}
-        config = {**place, "config": {"Cmd": self.command}, "rootfs": {"type": "layers", "diff_ids": [layer[1] for layer in layers]}}
+        config = {**place, "config": self.config, "rootfs": {"type": "layers", "diff_ids": [layer[1] for layer in layers]}}
         config = self.blob(io.BytesIO(json.dumps(config).encode()), f"{OCI}.config.v1+json")
         content = {"mediaType": f"{OCI}.manifest.v1+json", "config": config, "layers": [layer[0] for layer in layers]}
         return {**self.manifest(tag, content), "platform": place}
@@ -212,9 +221,9 @@ class Cluster:
         done = subprocess.run(command, cwd="empty", env=self.env, input=given, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
         return done.returncode == 0, done.stdout
 
-    def page(self) -> str:
+    def page(self, app: str = "shop") -> str:
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
-        connection.request("GET", "/", headers={"Host": "shop.localhost"})
+        connection.request("GET", "/", headers={"Host": f"{app}.localhost"})
         return connection.getresponse().read().decode()
 
     def deploys(self, reference: str, page: str) -> None:
@@ -231,9 +240,45 @@ class Cluster:
             sys.exit(f"FAILED registry: {reference} should fail with {words!r}, and change nothing:\n{printed}")
         print(f"registry: {printed.splitlines()[-1]}", flush=True)
 
+    def prints(self, line: str, words: str, succeeds: bool = True) -> None:
+        succeeded, printed = self.run(line)
+        if succeeded != succeeds or words not in printed:
+            sys.exit(f"FAILED registry: `{line}` should print {words!r}:\n{printed}")
+
     def most_memory(self) -> int:
         """In MB."""
         return int(Path(f"/proc/{self.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) // 1000
+
+
+def updates(registry: Registry, cluster: Cluster) -> None:
+    """Of an app with a volume, from a private tag."""
+
+    def until_listed(words: str) -> None:
+        until(words, lambda: re.search(f"^wiki .*{words}", cluster.run("image list")[1], re.MULTILINE) is not None)
+
+    registry.push_with_data("one")
+    assert cluster.run("app create wiki")[0]
+    assert cluster.run(f"registry login {registry.host} --username {USER} --password-stdin --app wiki", PASSWORD)[0]
+    cluster.prints(f"deploy --app wiki --image {cluster.image}:data", "is live")
+    until_listed("up to date")
+    cluster.prints("image update --app wiki", "already runs the newest")
+    assert cluster.page("wiki") == "one;"
+
+    registry.push_with_data("bad")
+    cluster.prints("image update --app wiki", "previous image and the data of snapshot", succeeds=False)
+    assert cluster.page("wiki") == "one;one;", cluster.page("wiki")
+    print("registry: a failed update is undone with its data", flush=True)
+
+    registry.push_with_data("two")
+    # A host asks the registry at each restart, and otherwise only twice a day.
+    assert cluster.run("restart --app wiki")[0]
+    until_listed("update available")
+    cluster.prints("status", "for wiki;")
+    cluster.prints("image auto-update on --app wiki", "are on for wiki")
+    subprocess.run([cluster.binary, "maintenance-window", "set", "* * * * *"], env=cluster.env, capture_output=True, check=True)
+    until_listed("up to date")
+    assert cluster.page("wiki") == "one;one;one;two;", cluster.page("wiki")
+    print("registry: an automatic update in the maintenance window", flush=True)
 
 
 def cases(registry: Registry, cluster: Cluster, gigabytes: float) -> None:
@@ -264,6 +309,8 @@ def cases(registry: Registry, cluster: Cluster, gigabytes: float) -> None:
         cluster.deploys(":zstd", "zstd")
     else:
         cluster.refuses(":zstd", "needs Docker 23")
+
+    updates(registry, cluster)
 
     if gigabytes:
         registry.push("large", f"{gigabytes} GB", more=registry.large_layer(gigabytes))
