@@ -15,6 +15,9 @@ const HOST: &str = "shop.localhost";
 const PATIENCE: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(2);
 const PACKAGES: &str = "django\nnumpy\npillow\nboto3\nlxml\ncryptography\npsycopg2-binary\n";
+const BUILD_IMAGE: &str = "pontoon/build-python-3.13:1";
+/// Those with which this machine reaches the package index.
+const CERTIFICATES: &str = "--volume=/etc/ssl/certs/ca-certificates.crt:/etc/ssl/certs/ca-certificates.crt:ro";
 const SERVER: &str = r#"
 import http.server
 class Page(http.server.BaseHTTPRequestHandler):
@@ -66,19 +69,54 @@ impl Drop for Plain {
     }
 }
 
-fn deploy(cluster: &Cluster, first_line: &str, requirements: &str, strategy: &str) -> Result<()> {
+/// Files of an app, by name.
+type Files = Vec<(&'static str, String)>;
+
+fn deploy(cluster: &Cluster, first_line: &str, others: &Files, strategy: &str) -> Result<()> {
     let (folder, main) = (tempfile::tempdir()?, format!("{first_line}{SERVER}"));
     let manifest =
         format!("name = \"shop\"\n[processes]\nweb = \"python main.py\"\n[deploy]\nstrategy = \"{strategy}\"\n");
-    let files = [("main.py", main.as_str()), ("requirements.txt", requirements), ("pontoon.toml", &manifest)];
+    let mut files = vec![("main.py", main.as_str()), ("pontoon.toml", &manifest)];
+    files.extend(others.iter().map(|(name, text)| (*name, text.as_str())));
     cluster.run_in(Some(&app::write(folder.path(), "shop", &files)?), &["deploy"])?.ok().map(drop)
 }
 
+/// A pyproject.toml with the packages, and the lock file that `tool` writes for it.
+fn locked_by(tool: &str, lock: &'static str) -> Result<Files> {
+    let (folder, packages) = (tempfile::tempdir()?, Vec::from_iter(PACKAGES.lines()));
+    let project = format!(
+        "[project]\nname = \"shop\"\nversion = \"1\"\nrequires-python = \">=3.13,<3.14\"\ndependencies = {packages:?}\n"
+    );
+    std::fs::write(folder.path().join("pyproject.toml"), &project)?;
+    let script = format!(
+        "cd /app && python3 -m venv /tmp/tool && /tmp/tool/bin/pip install --quiet {tool} && /tmp/tool/bin/{tool} lock"
+    );
+    let mount = format!("--volume={}:/app", folder.path().display());
+    let run = ["run", "--rm", "--user=0", &mount, CERTIFICATES, "--env=UV_SYSTEM_CERTS=true"];
+    let trust =
+        ["PIP_CERT", "REQUESTS_CA_BUNDLE"].map(|name| format!("--env={name}=/etc/ssl/certs/ca-certificates.crt"));
+    docker(&[&run[..], &[&trust[0], &trust[1], "--entrypoint=sh", BUILD_IMAGE, "-c", &script]].concat())?;
+    Ok(vec![("pyproject.toml", project), (lock, std::fs::read_to_string(folder.path().join(lock))?)])
+}
+
 pub(crate) fn one_line() -> Result<()> {
+    let requirements = ("requirements.txt", PACKAGES.to_owned());
+    let certificates = ("ca.crt", std::fs::read_to_string("/etc/ssl/certs/ca-certificates.crt")?);
+    let dockerfile = format!(
+        "FROM {BUILD_IMAGE}\nUSER 0\nWORKDIR /app\nCOPY requirements.txt ca.crt ./\n\
+         RUN python3 -m venv .venv && .venv/bin/pip install --quiet --no-cache-dir --cert ca.crt -r requirements.txt\n\
+         ENTRYPOINT []\nCOPY . .\n"
+    );
+    one_line_with("redeploy", &vec![requirements.clone()])?;
+    one_line_with("redeploy_uv", &locked_by("uv", "uv.lock")?)?;
+    one_line_with("redeploy_poetry", &locked_by("poetry", "poetry.lock")?)?;
+    one_line_with("redeploy_dockerfile", &vec![requirements, certificates, ("Dockerfile", dockerfile)])
+}
+
+fn one_line_with(name: &str, files: &Files) -> Result<()> {
     let cluster = Cluster::start(Options::docker())?;
-    let deploy = |run: usize| {
-        deploy(&cluster, &format!("import django, numpy, PIL, boto3; PAGE = '{run}'"), PACKAGES, "rolling")
-    };
+    let deploy =
+        |run: usize| deploy(&cluster, &format!("import django, numpy, PIL, boto3; PAGE = '{run}'"), files, "rolling");
     deploy(0)?;
     let (mut ours, mut plain, mut moved) = (Vec::new(), Vec::new(), Vec::new());
     for run in 1..=RUNS {
@@ -98,9 +136,9 @@ pub(crate) fn one_line() -> Result<()> {
     }
     eprintln!("  {ours:.2?} beside {plain:.2?}");
     let (ours, plain) = (figure::median_seconds(&ours), figure::median_seconds(&plain));
-    figure::print_beside("redeploy", ours, "s", "docker-run", plain);
-    figure::print("redeploy_above_docker_run", ours - plain, "s");
-    figure::print("redeploy_stored", figure::median(moved), "kB");
+    figure::print_beside(name, ours, "s", "docker-run", plain);
+    figure::print(&format!("{name}_above_docker_run"), ours - plain, "s");
+    figure::print(&format!("{name}_stored"), figure::median(moved), "kB");
     Ok(())
 }
 
@@ -109,7 +147,9 @@ pub(crate) fn in_place() -> Result<()> {
     const RESTART: &str =
         "python main.py & sleep 2; sed -i 1s/=.*/=\\'again\\'/ main.py; kill $!; wait; python main.py";
     let cluster = Cluster::start(Options::docker())?;
-    let deploy = |run: usize| deploy(&cluster, &format!("PAGE = '{run}'"), "", "in-place");
+    let deploy = |run: usize| {
+        deploy(&cluster, &format!("PAGE = '{run}'"), &vec![("requirements.txt", String::new())], "in-place")
+    };
     deploy(0)?;
     let (mut ours, mut own) = (Vec::new(), Vec::new());
     for run in 1..=RUNS {
