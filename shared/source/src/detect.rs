@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pontoon_api::builds::runtimes::{self, Chosen, Known};
 use pontoon_api::manifest::{Manifest, check_packages};
 use pontoon_model::{
-    DatabaseVariables, HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime,
+    AppName, DatabaseVariables, HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime,
 };
 
 use super::inspect::Inspection;
@@ -49,6 +49,10 @@ pub struct History {
     pub live_has_web: Option<bool>,
     /// Whether it keeps the behaviour of versions that knew neither the files nor the build hooks of other platforms.
     pub ignores_platform_files: bool,
+    /// For the commands in notes.
+    pub app: Option<AppName>,
+    /// The names of those that it has.
+    pub variables: BTreeSet<String>,
 }
 
 /// Detects runtime and commands. pontoon.toml, or the file of another platform, takes precedence over the Procfile, and that over other files.
@@ -123,6 +127,15 @@ fn with_manifest(
     check_line_ends(files, commands.values().map(String::as_str).chain(build_script).chain(steps.commands))?;
     notes.extend(steps.notes.into_iter().chain(platforms::unread::notes(files, rules.language, is_site)));
     notes.extend(pitfalls::notes(files, &manifest, rules.language, &commands));
+    if history.live_has_web.is_none() {
+        notes.extend(pitfalls::first_deploy::notes(&pitfalls::first_deploy::NewApp {
+            files,
+            manifest: &manifest,
+            history,
+            language: if is_site { "static" } else { rules.language },
+            commands: &commands,
+        }));
+    }
     notes.sort();
 
     let runtime = if is_site { Language::Static.into() } else { builder.clone() };

@@ -225,7 +225,15 @@ fn is_requirements(path: &str) -> bool {
 
 /// Files that are read because they may tell the app's language, its version or how it starts. Of long ones the beginning is
 /// enough.
-const READ: [&str; 41] = [
+const READ: [&str; 49] = [
+    ".env.example",
+    ".env.sample",
+    "config.py",
+    "mix.exs",
+    "prisma/schema.prisma",
+    "vite.config.js",
+    "vite.config.mjs",
+    "vite.config.ts",
     "astro.config.mjs",
     "astro.config.ts",
     "config/environments/production.rb",

@@ -2,7 +2,9 @@
 
 mod database;
 mod dockerfile;
+pub(crate) mod first_deploy;
 mod old_platform;
+mod packages;
 #[cfg(test)]
 mod tests;
 

@@ -34,7 +34,7 @@ pub(super) fn run(global: &GlobalArgs, args: &DeployArgs) -> anyhow::Result<()> 
     let app = args.app.app.clone().or(manifest.name).or_else(|| which_app::name_from_folder(&args.path)).context(
         "the name of this folder is not a valid app name: use --app NAME, or write name = \"...\" to pontoon.toml",
     )?;
-    let history = history(global, &app)?;
+    let history = History { app: Some(app.clone()), ..history(global, &app)? };
     let inspecting = async {
         let packed = pack_on_thread(args).await?;
         let archive = packed.file.path().to_owned();
@@ -81,6 +81,7 @@ async fn ask(client: &Client, app: &AppName) -> Result<History, ClientError> {
         // With a live release, the scale has exactly its process types.
         live_has_web: shown.live.map(|_| shown.scale.contains_key(&ProcessName::web())),
         ignores_platform_files: releases.iter().any(|release| release.live && !release.reads_platform_files),
+        ..History::default()
     })
 }
 

@@ -138,11 +138,8 @@ pub(crate) async fn accept(
 ) -> ApiResult<Source> {
     let path = incoming.flushed().await?.to_owned();
     let state = api.cluster.feed.snapshot();
-    let of_new_app = History {
-        runtime: None,
-        live_has_web: None,
-        ignores_platform_files: state.feature_level() < level::PLATFORM_FILES,
-    };
+    let of_new_app =
+        History { ignores_platform_files: state.feature_level() < level::PLATFORM_FILES, ..History::default() };
     let history = app.map_or(of_new_app, |app| history(&state, app));
     let Prepared { inspection, detected, converted, top_folder } =
         on_worker(move || Ok(pontoon_source::prepare(&path, &history)?)).await?;
@@ -190,6 +187,8 @@ fn aborted(why: &str) -> ApiError {
 
 pub(crate) fn history(state: &State, app: &AppName) -> History {
     History {
+        app: Some(app.clone()),
+        variables: state.app(app).iter().flat_map(|row| row.env.keys()).cloned().collect(),
         runtime: state.releases(app).next_back().map(|release| release.settings.builder_of(release.language)),
         live_has_web: state.live_release(app).map(|release| release.processes.contains_key(&ProcessName::web())),
         ignores_platform_files: state.feature_level() < level::PLATFORM_FILES

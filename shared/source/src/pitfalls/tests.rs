@@ -10,8 +10,13 @@ const BUILDS: (&str, &str) = ("pontoon.toml", "[build]\ncommand = \"./build.sh\"
 /// An empty text means that there is no note.
 #[track_caller]
 fn check(cases: &[(Files, &str)]) {
+    check_with(&History { live_has_web: Some(true), ..History::default() }, cases);
+}
+
+#[track_caller]
+fn check_with(history: &History, cases: &[(Files, &str)]) {
     for (files, expected) in cases {
-        let detected = detect(&Inspection::from_files(files), &History::default()).unwrap();
+        let detected = detect(&Inspection::from_files(files), history).unwrap();
         let notes = String::from_iter(detected.notes.iter().map(ToString::to_string));
         assert!(notes.contains(expected) && notes.is_empty() == expected.is_empty(), "{files:?}: {notes}");
     }
@@ -94,4 +99,63 @@ fn a_dockerfile_that_cannot_serve_is_named() {
         (&[SERVES, procfile], "only its web runs, not redis"),
         (&[SERVES, procfile, ("pontoon.toml", "[processes]\nweb = \"serve\"")], ""),
     ]);
+}
+
+fn new_app(variables: &[&str]) -> History {
+    History {
+        app: "shop".parse().ok(),
+        variables: variables.iter().map(|name| (*name).to_owned()).collect(),
+        ..History::default()
+    }
+}
+
+#[test]
+fn a_new_app_is_told_which_database_its_packages_are_for() {
+    let node = (
+        "package.json",
+        r#"{"scripts": {"start": "x"}, "dependencies": {"pg": "8"}, "devDependencies": {"redis": "4"}}"#,
+    );
+    check_with(
+        &new_app(&[]),
+        &[
+            (&[node], "`pontoon db create postgres shop-db --attach shop` sets DATABASE_URL"),
+            (&[SERVES, ("go.mod", "require github.com/go-sql-driver/mysql v1")], "create mariadb"),
+            (&[SERVES, ("go.mod", "require github.com/lib/pq v1 // indirect")], ""),
+            (&[SERVES, ("Gemfile", "# gem 'redis'\ngem 'mongoid'")], "sets MONGODB_URI"),
+            (&[PYTHON, ("requirements.txt", "Flask-SQLAlchemy==3")], "may need a SQL database"),
+            (&[node, ("pontoon.toml", "[env]\nDATABASE_URL = { required = true }")], ""),
+        ],
+    );
+    check_with(&new_app(&["DATABASE_URL"]), &[(&[node], "")]);
+    check(&[(&[node], "")]);
+}
+
+#[test]
+fn a_new_app_is_told_of_lost_files_migrations_host_names_and_variables() {
+    let (manage, web) = (("manage.py", ""), ("Procfile", "web: serve"));
+    let migrates = ("Procfile", "web: serve\nrelease: python manage.py migrate");
+    let settings = |code| ("site/settings.py", code);
+    check_with(
+        &new_app(&["DATABASE_URL", "HOSTS"]),
+        &[
+            (&[manage, web], "`release: python manage.py migrate`"),
+            (&[manage, ("Procfile", "web: ./run.sh"), ("run.sh", "./manage.py migrate")], ""),
+            (&[manage, migrates, settings("E = 'django.db.backends.sqlite3'")], "uses SQLite"),
+            (&[manage, migrates, settings("E = 'django.db.backends.sqlite3'\nenv('DATABASE_URL')")], ""),
+            (
+                &[
+                    manage,
+                    migrates,
+                    settings("MEDIA_ROOT = 'm'"),
+                    ("pontoon.toml", "[volumes]\nm = { path = \"/app/m\" }"),
+                ],
+                "",
+            ),
+            (&[manage, migrates, settings("ALLOWED_HOSTS = [\n  '127.0.0.1',\n]\nX = '*'")], "not in ALLOWED_HOSTS"),
+            (&[manage, migrates, settings("ALLOWED_HOSTS = env('NAMES', 'localhost').split()")], "not in NAMES"),
+            (&[manage, migrates, settings("ALLOWED_HOSTS = env('HOSTS').split()")], ""),
+            (&[manage, migrates, settings("ALLOWED_HOSTS = ['*']")], ""),
+            (&[PYTHON, (".env.example", "# A=1\r\nHOSTS=\r\nKEY = x\r\n")], "not set: KEY."),
+        ],
+    );
 }

@@ -28,7 +28,12 @@ fn web(detected: &Detected) -> &str {
 
 /// The history of an app that a released version has deployed.
 fn deployed_before(runtime: &str) -> History {
-    History { runtime: Some(Runtime::new(runtime, &[])), live_has_web: Some(true), ignores_platform_files: true }
+    History {
+        runtime: Some(Runtime::new(runtime, &[])),
+        live_has_web: Some(true),
+        ignores_platform_files: true,
+        ..History::default()
+    }
 }
 
 /// Also checks that the written file leads to the same release as the one that it replaces.

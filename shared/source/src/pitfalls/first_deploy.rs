@@ -1,0 +1,181 @@
+//! What a new app probably needs, and nothing in its source asks for. These are guesses, so they end once the app has been live.
+
+use pontoon_api::manifest::Manifest;
+use pontoon_model::{ProcessName, Runtime};
+
+use super::packages::{LOCAL_FILES, MAPPERS, Packages, SERVERS};
+use crate::procfile::Commands;
+use crate::{History, Inspection, Note, own_image, ruby};
+
+/// A file of the framework, a file or folder with migrations, and the command that runs them.
+const MIGRATIONS: [(&str, &str, &str); 8] = [
+    ("manage.py", "manage.py", "python manage.py migrate"),
+    ("config/database.yml", "db/schema.rb", "bundle exec rails db:prepare"),
+    ("Gemfile", "db/migrate", "bundle exec rake db:migrate"),
+    ("artisan", "database/migrations", "php artisan migrate --force"),
+    ("bin/console", "migrations", "php bin/console doctrine:migrations:migrate --no-interaction"),
+    ("migrations/alembic.ini", "migrations", "flask db upgrade"),
+    ("alembic.ini", "alembic.ini", "alembic upgrade head"),
+    ("package.json", "prisma/migrations", "npx prisma migrate deploy"),
+];
+/// In settings and code: where an app writes to its own disk.
+const WRITES: [(&str, &str); 4] = [
+    ("backends.sqlite3", "SQLite"),
+    ("sqlite:///", "SQLite"),
+    ("MEDIA_ROOT", "MEDIA_ROOT"),
+    ("UPLOAD_FOLDER", "UPLOAD_FOLDER"),
+];
+
+pub(crate) struct NewApp<'a> {
+    pub(crate) files: &'a Inspection,
+    pub(crate) manifest: &'a Manifest,
+    pub(crate) history: &'a History,
+    /// `static` for all whose result is a site.
+    pub(crate) language: &'a str,
+    pub(crate) commands: &'a Commands,
+}
+
+pub(crate) fn notes(app: &NewApp<'_>) -> Vec<Note> {
+    if app.manifest.service.is_some() || app.files.has_file(Runtime::COMPOSE_DOCKERFILE) {
+        return Vec::new();
+    }
+    let mut notes = Vec::from_iter(app.example_variables());
+    if app.language != "static" {
+        let packages = Packages::of(app.files);
+        notes.extend(app.databases(&packages));
+        notes.extend([app.local_files(&packages), app.migrations(), app.allowed_hosts()].into_iter().flatten());
+    }
+    notes
+}
+
+impl NewApp<'_> {
+    fn has_variable(&self, name: &str) -> bool {
+        self.history.variables.contains(name) || self.manifest.env.contains_key(name)
+    }
+
+    fn python_code(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.files.texts().filter(|(path, _)| path.ends_with(".py"))
+    }
+
+    /// One note for each variable: drivers for several SQL databases are alternatives.
+    fn databases(&self, packages: &Packages) -> Vec<Note> {
+        let app = self.history.app.as_ref().map_or("APP", |app| app.as_str());
+        let framework = ["artisan", "manage.py"].into_iter().find(|file| self.files.has_file(file));
+        let (mut notes, mut named) = (Vec::new(), Vec::new());
+        let of_servers = SERVERS.map(|(kind, name, variable, drivers)| (kind, name, variable, packages.find(drivers)));
+        let of_any = ("postgres", "a SQL database", "DATABASE_URL", packages.find(MAPPERS).or(framework));
+        for (kind, name, variable, evidence) in of_servers.into_iter().chain([of_any]) {
+            let Some(evidence) = evidence.filter(|_| !self.has_variable(variable) && !named.contains(&variable)) else {
+                continue;
+            };
+            named.push(variable);
+            let service = if kind == "valkey" { "cache" } else { "db" };
+            notes.push(Note::warning(format!(
+                "the app has {evidence}, so it may need {name}, and none is attached. `pontoon db create {kind} {app}-{service} --attach \
+                 {app}` sets {variable}; check that the app reads that"
+            )));
+        }
+        notes
+    }
+
+    fn local_files(&self, packages: &Packages) -> Option<Note> {
+        let has_volume = !self.manifest.settings().volumes.is_empty()
+            || ruby::sqlite_folder(self.files).is_some()
+            || (self.language == "dockerfile" && !own_image::volumes(self.files, self.manifest).is_empty());
+        let is_in_code = |(word, what): &(&str, &'static str)| {
+            let is_replaced =
+                *what == "SQLite" && self.has_variable("DATABASE_URL") && self.mentions_in_code("DATABASE_URL");
+            !is_replaced && self.mentions_in_code(word)
+        };
+        let has_server =
+            SERVERS.iter().any(|server| packages.find(server.3).is_some()) || packages.find(MAPPERS).is_some();
+        let is_plain_php = self.language == "php" && !has_server && !self.files.has_file("artisan");
+        let evidence = match WRITES.into_iter().find(is_in_code).map(|(_, what)| what).or(packages.find(LOCAL_FILES)) {
+            _ if has_volume => return None,
+            Some(what) => format!("the app uses {what}, and so may keep data in files. These are"),
+            None if is_plain_php => "if the app keeps data in files, these are".to_owned(),
+            None => return None,
+        };
+        Some(Note::warning(format!(
+            "{evidence} lost at each deploy and restart, unless their folder is a volume: add data = {{ path = \"/app/FOLDER\" }} under \
+             [volumes] in pontoon.toml"
+        )))
+    }
+
+    fn mentions_in_code(&self, word: &str) -> bool {
+        let is_code = |line: &&str| !line.trim_start().starts_with('#');
+        self.python_code().any(|(_, code)| code.lines().filter(is_code).any(|line| line.contains(word)))
+    }
+
+    fn migrations(&self) -> Option<Note> {
+        let has = |path: &str| self.files.has_file(path) || self.files.has_folder(path);
+        let (.., command) =
+            MIGRATIONS.into_iter().find(|(framework, migrations, _)| has(framework) && has(migrations))?;
+        let migrates = |text: &str| {
+            ["migrat", "db:prepare", "db upgrade", "alembic", "db push"].iter().any(|word| text.contains(word))
+        };
+        let is_started = |path: &str| self.commands.values().any(|line| line.contains(path));
+        let in_scripts = self.files.texts().any(|(path, text)| is_started(path) && migrates(text));
+        let in_start =
+            crate::node::scripts(self.files).iter().any(|(name, line)| name.ends_with("start") && migrates(line));
+        // An image usually has an entrypoint for that.
+        let is_done = self.language == "dockerfile"
+            || self.commands.contains_key(&ProcessName::release())
+            || self.commands.values().any(|line| migrates(line))
+            || in_scripts
+            || in_start
+            || super::database::migration(self.files, self.manifest, self.language).is_some();
+        (!is_done).then(|| {
+            Note::warning(format!(
+                "nothing runs the app's migrations. If it uses a database, add the line `release: {command}` to a file named Procfile"
+            ))
+        })
+    }
+
+    /// Django answers 400 for other host names.
+    fn allowed_hosts(&self) -> Option<Note> {
+        let mut found = None;
+        for (path, code) in self.python_code().filter(|_| self.files.has_file("manage.py")) {
+            if code.contains("django_heroku") || code.contains("django_on_heroku") || code.contains("PONTOON_DOMAIN") {
+                return None;
+            }
+            for (at, _) in code.match_indices("ALLOWED_HOSTS =") {
+                let value = code[at..].split_once('=')?.1.split("\n\n").next()?;
+                let value = value.split_inclusive([']', ')']).next()?;
+                let mut quoted = value.split(['"', '\'']).skip(1).step_by(2);
+                let variable = quoted
+                    .clone()
+                    .find(|word| word.len() > 3 && !word.contains(|sign: char| sign.is_lowercase() || sign == '.'));
+                if quoted.any(|word| word == "*") || variable.is_some_and(|name| self.has_variable(name)) {
+                    return None;
+                }
+                found = Some((path, variable.or(found.and_then(|(_, before)| before))));
+            }
+        }
+        Some(Note::warning(match found? {
+            (path, Some(name)) => {
+                format!(
+                    "{path} answers 400 for host names that are not in {name}; set that to the app's with `pontoon env set`"
+                )
+            }
+            (path, None) => format!(
+                "{path} answers 400 for host names that are not in ALLOWED_HOSTS; add the app's there, which it gets as PONTOON_DOMAIN"
+            ),
+        }))
+    }
+
+    fn example_variables(&self) -> Option<Note> {
+        let (file, text) =
+            [".env.example", ".env.sample"].into_iter().find_map(|file| Some((file, self.files.text(file)?)))?;
+        let names = text.lines().filter_map(|line| Some(line.split_once('=')?.0.trim()));
+        let is_name =
+            |name: &&str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        let missing = Vec::from_iter(names.filter(is_name).filter(|name| !self.has_variable(name)));
+        (!missing.is_empty()).then(|| {
+            Note::info(format!(
+                "{file} has variables that are not set: {}. Set those that the app needs with `pontoon env set`",
+                crate::listed(&missing)
+            ))
+        })
+    }
+}
