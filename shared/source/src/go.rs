@@ -23,11 +23,29 @@ fn version(files: &Inspection) -> Option<Wanted> {
 }
 
 fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
-    let folders = folders(files);
-    let programs: Vec<String> = folders.iter().map(|folder| name_of(files, folder).to_owned()).collect();
+    let programs = programs(files);
     // A program in the top folder has this name, too.
     let module = files.has_file("go.mod").then(|| name_of(files, ""));
     program::choose(&programs, module, manifest)
+}
+
+pub(super) fn programs(files: &Inspection) -> Vec<String> {
+    folders(files).iter().map(|folder| name_of(files, folder).to_owned()).collect()
+}
+
+/// The paths that the file embeds, from the top of the source and up to their first wildcard.
+pub(super) fn embedded<'a>(path: &'a str, code: &'a str) -> impl Iterator<Item = String> + 'a {
+    let is_compiled = !path.ends_with("_test.go") && !path.starts_with("vendor/");
+    let lines = code.lines().filter_map(move |line| line.trim().strip_prefix("//go:embed ").filter(|_| is_compiled));
+    lines.flat_map(str::split_whitespace).map(move |pattern| {
+        let fixed = pattern
+            .trim_matches('"')
+            .trim_start_matches("all:")
+            .split('/')
+            .take_while(|part| !part.contains(['*', '?', '[']));
+        let folder = path.split('/').take(path.matches('/').count());
+        Vec::from_iter(folder.chain(fixed)).join("/")
+    })
 }
 
 /// The folders of the programs that `images/go/build.sh` compiles.

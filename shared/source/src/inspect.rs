@@ -23,6 +23,7 @@ const LONGEST_SHEBANG: u64 = 256;
 const MAX_KEPT: MemoryBytes = MemoryBytes::mib(16);
 /// How much of a `composer.lock` is read. That of a new Laravel app has 300 kB.
 const MAX_LOCK: MemoryBytes = MemoryBytes::mib(4);
+const MOST_EMBEDDED: usize = 100;
 /// Largest global PAX header, in bytes: `git archive` writes one comment.
 const MAX_GLOBAL_HEADER: u64 = 64 * 1024;
 
@@ -37,6 +38,8 @@ pub struct Inspection {
     windows_scripts: BTreeSet<String>,
     /// The file names of the shell scripts that use their arguments.
     wrappers: BTreeSet<String>,
+    /// The paths that Go's `//go:embed` names, up to their first wildcard.
+    embedded: BTreeSet<String>,
     kinds: BTreeMap<String, Kind>,
     texts: BTreeMap<String, String>,
     /// Size of all `texts`, in bytes.
@@ -122,6 +125,11 @@ impl Inspection {
         any_case("Dockerfile").or_else(|| any_case("Containerfile")).map(String::as_str)
     }
 
+    /// A file or folder that Go code embeds, and that is not in the source.
+    pub fn missing_embedded(&self) -> Option<&str> {
+        self.embedded.iter().map(String::as_str).find(|path| !self.has_file(path) && !self.has_folder(path))
+    }
+
     /// All files, folders and links, sorted.
     pub fn paths(&self) -> impl Iterator<Item = &str> {
         self.kinds.keys().map(String::as_str)
@@ -176,6 +184,9 @@ impl Inspection {
     /// Keeps what the languages' rules read of a file. Of Go's, it is only that they belong to a program, which they say inside; of an
     /// image's configuration, the architecture.
     fn keep(&mut self, path: &str, text: &str) {
+        if path.ends_with(".go") && self.embedded.len() < MOST_EMBEDDED {
+            self.embedded.extend(go::embedded(path, text).take(MOST_EMBEDDED));
+        }
         let text = match path.ends_with(".go") {
             true if go::is_program(path, text) => "",
             true => return,

@@ -1,5 +1,6 @@
 //! Warns before the build of what would make it fail, or would leave an app that does not work. Each warning says what to change.
 
+mod build;
 mod database;
 mod dockerfile;
 pub(crate) mod first_deploy;
@@ -18,7 +19,11 @@ pub(crate) fn notes(files: &Inspection, manifest: &Manifest, language: &str, com
     let mut notes = old_platform::notes(files, manifest);
     match language {
         "dockerfile" => notes.extend(dockerfile::notes(files, manifest, commands)),
-        _ => notes.extend(database::note(files, manifest, language)),
+        _ => notes.extend(
+            database::note(files, manifest, language)
+                .into_iter()
+                .chain(build::notes(files, manifest, language, commands)),
+        ),
     }
     if language == "java" && manifest.build.command.is_none() && files.has_file(".yo-rc.json") {
         let command =

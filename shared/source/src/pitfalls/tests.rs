@@ -159,3 +159,19 @@ fn a_new_app_is_told_of_lost_files_migrations_host_names_and_variables() {
         ],
     );
 }
+
+#[test]
+fn a_build_that_lacks_files_or_makes_the_wrong_thing_is_named() {
+    let (module, main) = (("go.mod", "module shop"), ("main.go", "package main"));
+    let embeds = ("web/embed.go", "package web\n//go:embed all:dist/* *.html");
+    let site = ("package.json", r#"{"scripts": {"start": "vite"}}"#);
+    check(&[
+        (&[module, main, embeds], "embeds web/dist,"),
+        (&[module, main, embeds, ("web/dist/a.js", "")], ""),
+        (&[module, main, ("page.templ", "")], "the Go code of page.templ"),
+        (&[module, ("cmd/shop/a.go", "package main"), ("cmd/shopd/a.go", "package main")], "web = \"bin/shopd\""),
+        (&[site, ("vite.config.ts", "export default {\n  base: '/docs/',\n}")], "base: '/docs/'"),
+        (&[site, ("vite.config.ts", "  base: './',")], ""),
+        (&[PYTHON, ("docker/Dockerfile", "FROM python")], "dockerfile = \"docker/Dockerfile\""),
+    ]);
+}
