@@ -78,10 +78,16 @@ impl Dockerfile {
         from.rest.split_whitespace().next().filter(|name| is_plain && !name.contains(['@', '$']) && *name != "scratch")
     }
 
-    /// The paths that the last stage copies from the context, with their lines. Without patterns, variables and the JSON form.
+    /// The arguments of the instructions with this name, in all stages.
+    pub fn all(&self, name: &str) -> Vec<&str> {
+        self.instructions.iter().filter(|one| one.name == name).map(|one| one.rest.as_str()).collect()
+    }
+
+    /// The paths that its needed stages copy from the context, with their lines. Without patterns, variables and the JSON form.
     pub fn copied_paths(&self) -> Vec<(usize, &str)> {
         let mut paths = Vec::new();
-        for copy in self.instructions.iter().rev().take_while(|one| one.name != "FROM") {
+        let unused = self.unused_lines().unwrap_or_default();
+        for copy in self.instructions.iter().rev().filter(|one| !unused.contains(&one.line)) {
             let is_plain = !copy.rest.contains(['*', '?', '[', '$', '"', '\'', '<', '\\']);
             if copy.name == "COPY" && is_plain && copy.flags().all(|(flag, _)| flag != "--from") {
                 paths.extend(copy.rest.split_whitespace().rev().skip(1).map(|path| (copy.line, path)));

@@ -42,7 +42,7 @@ impl Dockerfile {
 
     /// The lines of the stages that the last one does not need, which the classic builder would build. `None` if a stage may be chosen by
     /// its number or by a variable, and not all are needed anyway.
-    fn unused_lines(&self) -> Option<BTreeSet<usize>> {
+    pub(super) fn unused_lines(&self) -> Option<BTreeSet<usize>> {
         let stages = self.instructions.chunk_by(|_, next| next.name != "FROM");
         let stages: Vec<_> = stages.filter(|stage| stage[0].name == "FROM").collect();
         let (mut named, mut unused) = (BTreeSet::new(), BTreeSet::new());

@@ -33,6 +33,14 @@ pub(super) fn notes(files: &Inspection, manifest: &Manifest, commands: &Commands
             let others = commands.keys().filter(|name| ![ProcessName::web(), ProcessName::release()].contains(name));
             let idle =
                 Vec::from_iter(others.map(ProcessName::as_str).filter(|name| !manifest.scale.contains_key(*name)));
+            let script =
+                dockerfile.all("CMD").pop().filter(|line| line.contains(".sh") || line.contains("supervisord"));
+            notes.extend(script.filter(|_| idle.is_empty()).map(|line| {
+                Note::startup(format!(
+                    "the Procfile replaces the command of {path}, so {line} does not run. If the image needs it, write it as web under \
+                     [processes] in pontoon.toml, {INSTEAD}"
+                ))
+            }));
             notes.extend((!idle.is_empty()).then(|| {
                 Note::startup(format!(
                     "the Procfile replaces the command of {path}, and only its web runs, not {}. If the image starts them all itself, \
@@ -57,6 +65,22 @@ pub(super) fn notes(files: &Inspection, manifest: &Manifest, commands: &Commands
         ))
     }));
     notes
+}
+
+/// For an image that runs its own command.
+pub(super) fn guessed_port(files: &Inspection, manifest: &Manifest) -> Option<Note> {
+    let path = own_image::path_of(files, manifest);
+    let text = files.text(path)?;
+    let dockerfile = Dockerfile::parse(text).ok().filter(|file| file.base_without_command().is_none())?;
+    let base = dockerfile.all("FROM").pop()?.split_whitespace().next()?;
+    let is_bare = has_no_server(base) || base == "scratch" || base.contains("distroless");
+    let names_port =
+        !dockerfile.all("EXPOSE").is_empty() || text.contains("PORT") || manifest.settings().container.port.is_some();
+    (is_bare && !names_port).then(|| {
+        Note::warning(format!(
+            "{path} has no EXPOSE, so requests go to port 8080, which the app gets as PORT. If it listens on another, add EXPOSE with that"
+        ))
+    })
 }
 
 fn has_no_server(image: &str) -> bool {

@@ -40,6 +40,9 @@ pub(crate) fn notes(app: &NewApp<'_>) -> Vec<Note> {
         return Vec::new();
     }
     let mut notes = Vec::from_iter(app.example_variables());
+    if app.language == "dockerfile" && app.commands.get(&ProcessName::web()).is_some_and(String::is_empty) {
+        notes.extend(super::dockerfile::guessed_port(app.files, app.manifest));
+    }
     if app.language != "static" {
         let packages = Packages::of(app.files);
         notes.extend(app.databases(&packages));
@@ -69,7 +72,7 @@ impl NewApp<'_> {
                 continue;
             };
             named.push(variable);
-            let service = if kind == "valkey" { "cache" } else { "db" };
+            let service = if variable == "DATABASE_URL" { "db" } else { kind };
             notes.push(Note::warning(format!(
                 "the app has {evidence}, so it may need {name}, and none is attached. `pontoon db create {kind} {app}-{service} --attach \
                  {app}` sets {variable}; check that the app reads that"
@@ -83,14 +86,18 @@ impl NewApp<'_> {
             || ruby::sqlite_folder(self.files).is_some()
             || (self.language == "dockerfile" && !own_image::volumes(self.files, self.manifest).is_empty());
         let is_in_code = |(word, what): &(&str, &'static str)| {
-            let is_replaced =
-                *what == "SQLite" && self.has_variable("DATABASE_URL") && self.mentions_in_code("DATABASE_URL");
+            let is_replaced = *what == "SQLite"
+                && self.has_variable("DATABASE_URL")
+                && ["DATABASE_URL", "dj_database_url", "env.db("].iter().any(|reader| self.mentions_in_code(reader));
             !is_replaced && self.mentions_in_code(word)
         };
         let has_server =
             SERVERS.iter().any(|server| packages.find(server.3).is_some()) || packages.find(MAPPERS).is_some();
         let is_plain_php = self.language == "php" && !has_server && !self.files.has_file("artisan");
-        let evidence = match WRITES.into_iter().find(is_in_code).map(|(_, what)| what).or(packages.find(LOCAL_FILES)) {
+        // Beside the driver of a server, SQLite is usually for development.
+        let has_driver = SERVERS[..2].iter().any(|server| packages.find(server.3).is_some());
+        let package = packages.find(LOCAL_FILES).filter(|name| !(has_driver && name.contains("sqlite")));
+        let evidence = match WRITES.into_iter().find(is_in_code).map(|(_, what)| what).or(package) {
             _ if has_volume => return None,
             Some(what) => format!("the app uses {what}, and so may keep data in files. These are"),
             None if is_plain_php => "if the app keeps data in files, these are".to_owned(),
@@ -170,7 +177,8 @@ impl NewApp<'_> {
         let names = text.lines().filter_map(|line| Some(line.split_once('=')?.0.trim()));
         let is_name =
             |name: &&str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        let missing = Vec::from_iter(names.filter(is_name).filter(|name| !self.has_variable(name)));
+        let mut missing = Vec::from_iter(names.filter(is_name).filter(|name| !self.has_variable(name)));
+        missing.dedup();
         (!missing.is_empty()).then(|| {
             Note::info(format!(
                 "{file} has variables that are not set: {}. Set those that the app needs with `pontoon env set`",

@@ -4,7 +4,7 @@ use crate::inspect::Files;
 use crate::{History, Inspection, detect};
 
 const PYTHON: (&str, &str) = ("main.py", "print()");
-const SERVES: (&str, &str) = ("Dockerfile", "FROM python:3.13\nCMD [\"serve\"]");
+const SERVES: (&str, &str) = ("Dockerfile", "FROM python:3.13\nEXPOSE 80\nCMD [\"serve\"]");
 const BUILDS: (&str, &str) = ("pontoon.toml", "[build]\ncommand = \"./build.sh\"");
 
 /// An empty text means that there is no note.
@@ -86,6 +86,9 @@ fn a_dockerfile_that_cannot_serve_is_named() {
         (&[("Dockerfile", "ARG A\nFROM node AS tools\nCMD x\nFROM python:3 AS Base\nFROM base")], "has no CMD"),
         (&[("Dockerfile", "FROM node AS base\nCMD x\nFROM base")], ""),
         (&[("Dockerfile", "FROM nginx")], ""),
+        (&[("Dockerfile", "FROM a AS one\nCOPY ./.git x\nFROM b\nCOPY --from=one x y")], "line 2, copies ./.git"),
+        (&[("Dockerfile", "FROM a AS dev\nCOPY absent x\nFROM b")], ""),
+        (&[("Dockerfile", "FROM a\nCMD ./start.sh"), ("Procfile", "web: serve")], "so ./start.sh does not run"),
         (&[("Dockerfile", "FROM node"), procfile], ""),
         (&[("Dockerfile", "FROM nginx\nCOPY --chown=1 dist/api api")], "line 2, copies dist/api"),
         (
@@ -164,7 +167,7 @@ fn a_new_app_is_told_of_lost_files_migrations_host_names_and_variables() {
 fn a_build_that_lacks_files_or_makes_the_wrong_thing_is_named() {
     let (module, main) = (("go.mod", "module shop"), ("main.go", "package main"));
     let embeds = ("web/embed.go", "package web\n//go:embed all:dist/* *.html");
-    let site = ("package.json", r#"{"scripts": {"start": "vite"}}"#);
+    let site = ("package.json", r#"{"scripts": {"start": "node a.js"}}"#);
     check(&[
         (&[module, main, embeds], "embeds web/dist,"),
         (&[module, main, embeds, ("web/dist/a.js", "")], ""),
@@ -174,4 +177,10 @@ fn a_build_that_lacks_files_or_makes_the_wrong_thing_is_named() {
         (&[site, ("vite.config.ts", "  base: './',")], ""),
         (&[PYTHON, ("docker/Dockerfile", "FROM python")], "dockerfile = \"docker/Dockerfile\""),
     ]);
+}
+
+#[test]
+fn a_new_app_is_told_if_its_port_is_a_guess() {
+    let (guessed, named) = (("Dockerfile", "FROM debian\nCMD serve"), ("Dockerfile", "FROM debian\nCMD serve $PORT"));
+    check_with(&new_app(&[]), &[(&[guessed], "go to port 8080"), (&[named], ""), (&[SERVES], "")]);
 }

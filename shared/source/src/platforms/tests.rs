@@ -7,7 +7,7 @@ use crate::inspect::Files;
 use crate::{Detected, History, Inspection, detect};
 
 const PYTHON: (&str, &str) = ("main.py", "print()");
-const DOCKERFILE: (&str, &str) = ("Dockerfile", "FROM debian\nCMD [\"serve\"]");
+const DOCKERFILE: (&str, &str) = ("Dockerfile", "FROM debian\nEXPOSE 80\nCMD [\"serve\"]");
 
 fn plan_with(files: Files, history: &History) -> Result<Detected, String> {
     detect(&Inspection::from_files(files), history).map_err(|error| error.to_string())
@@ -435,7 +435,7 @@ fn unread_files_are_named_with_protection_and_scripts_first() {
         warning: .profile does not run before the app starts, unlike on Heroku; begin the commands in the Procfile with `. ./.profile;`
         note: heroku.yml is for Heroku, and is not read; write its settings to pontoon.toml
     "#]].assert_eq(&notes(&plan(&files)));
-    assert_eq!(notes(&plan(&[("index.php", ""), (".htaccess", "")])), "", "Apache serves PHP apps");
+    assert!(!notes(&plan(&[("index.php", ""), (".htaccess", "")])).contains("Apache"), "Apache serves PHP apps");
     assert_eq!(notes(&plan(&[DOCKERFILE, (".profile", "")])), "");
     let settings = ("shop/settings.py", "IS_HEROKU = \"DYNO\" in os.environ");
     assert!(notes(&plan(&[PYTHON, settings])).contains("shop/settings.py looks for Heroku's variable DYNO"));
@@ -474,7 +474,7 @@ fn hooks_and_assets_are_on_for_new_apps_and_a_choice_for_the_others() {
 #[test]
 fn a_plan_that_would_be_wrong_is_refused() {
     let worker = ("Procfile", "worker: work");
-    let entrypoint = ("Dockerfile", "FROM debian\nENTRYPOINT [\"/boot.sh\"]");
+    let entrypoint = ("Dockerfile", "FROM debian\nEXPOSE 80\nENTRYPOINT [\"/boot.sh\"]");
     let lock = r#"{"packages": [{"require": {"php": ">=8.1 <8.2"}}]}"#;
     let tanstack = r#"{"dependencies": {"@tanstack/react-start": "1"}}"#;
     let nx = [("package.json", "{}"), ("nx.json", "{}"), ("apps/shop/project.json", "{}")];
