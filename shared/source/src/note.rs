@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// How many names a note lists.
-const MOST_LISTED: usize = 20;
+const MOST_LISTED: usize = 12;
 
 /// They sort by importance.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -54,7 +54,11 @@ impl Packed {
 
     /// A `.dockerignore` may have been written for another build than that with `runtime`.
     pub fn docker_note(&self, runtime: &str) -> Option<String> {
-        let names: Vec<_> = self.docker_ignored.iter().map(|path| path.to_string_lossy()).collect();
+        // Hidden files and documentation would crowd out what the app may miss.
+        let is_for_people = |name: &str| name.starts_with('.') && !name.starts_with(".env") || name.ends_with(".md");
+        let mut names: Vec<_> = self.docker_ignored.iter().map(|path| path.to_string_lossy()).collect();
+        names.retain(|name| !is_for_people(name));
+        names.sort_by_key(|name| name.ends_with(".png") || name.ends_with(".svg"));
         (!names.is_empty() && !runtime.starts_with("dockerfile")).then(|| {
             format!(
                 "warning: {DOCKER_IGNORE_FILE} leaves out {}, although no Dockerfile is built; a {IGNORE_FILE} replaces its rules",

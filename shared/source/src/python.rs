@@ -101,7 +101,8 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
                 "this is a Python app, but it has no start command: looked for a Procfile, for [processes] in \
                  pontoon.toml, for a WSGI or ASGI object `app` or `application` in app.py, main.py, wsgi.py, \
                  asgi.py, server.py, app/main.py or FOLDER/wsgi.py beside manage.py, and for a program main.py or \
-                 app.py. Write a Procfile with a line like `web: gunicorn --bind 0.0.0.0:$PORT app:app`"
+                 app.py. Write a Procfile with a line like `web: gunicorn --bind 0.0.0.0:$PORT MODULE:app`, or for FastAPI `web: uvicorn \
+                 --host 0.0.0.0 --port $PORT MODULE:app`"
                     .into(),
             )
         })?;
