@@ -3,10 +3,11 @@
 # a user's machine. Deploys examples/guestbook, kills everything, starts again, deploys an image, ends. Then it runs
 # the agent's tests of Dockerfiles there, since that engine builds them in another way.
 #
-# usage: hack/test-engines.sh [--containerd-store] [SUITE]
+# usage: hack/test-engines.sh [--containerd-store] [--registry] [SUITE]
 #
 #   SUITE               the release of Debian whose docker.io is taken: trixie (Docker 26.1, the default), sid (its newest)
 #   --containerd-store  with the containerd image store, as new installations of Docker 29 have it
+#   --registry          run hack/test-registry.py there instead
 #
 # PONTOON_KEEP_HOSTS=1 leaves the machine for a look; `docker rm -fv $(docker ps -qf label=pontoon.test=engines)` ends it.
 set -euo pipefail
@@ -24,6 +25,7 @@ readonly work
 begun=$SECONDS
 suite=trixie
 daemon_config='{}'
+with_registry=
 
 say() { printf 'engines (%3d s): %s\n' $((SECONDS - begun)) "$*"; }
 fail() {
@@ -162,10 +164,19 @@ builds_dockerfiles() {
     say "walls: $(grep 'test result: ok. [1-9]' "$work/last.log")"
 }
 
+deploys_from_registry() {
+    on sh -c 'apt-get -o Acquire::Check-Valid-Until=false update -qq && apt-get install -qq python3 openssl' >"$work/last.log" 2>&1 ||
+        fail "Python cannot be installed"
+    : >"$work/last.log"
+    docker cp hack/test-registry.py "$machine:/usr/local/bin/" >/dev/null
+    on timeout $image_seconds test-registry.py /usr/local/bin/pontoon || fail "images are not pulled as they should be"
+}
+
 main() {
     while [ $# -gt 0 ]; do
         case $1 in
             --containerd-store) daemon_config='{"features":{"containerd-snapshotter":true}}' ;;
+            --registry) with_registry=1 ;;
             -*) fail "unknown argument: $1" ;;
             *) suite=$1 ;;
         esac
@@ -179,6 +190,10 @@ main() {
     # Without what a debugger needs it is a tenth.
     strip -o "$work/pontoon" "$binary"
     docker cp "$work/pontoon" "$machine:/usr/local/bin/pontoon" >/dev/null
+    if [ -n "$with_registry" ]; then
+        deploys_from_registry
+        return
+    fi
     docker cp examples/guestbook "$machine:/srv/guestbook" >/dev/null
 
     begin --deploy /srv/guestbook
