@@ -46,7 +46,8 @@ pub(crate) fn notes(app: &NewApp<'_>) -> Vec<Note> {
     if app.language != "static" {
         let packages = Packages::of(app.files);
         notes.extend(app.databases(&packages));
-        notes.extend([app.local_files(&packages), app.migrations(), app.allowed_hosts()].into_iter().flatten());
+        let others = [app.local_files(&packages), app.migrations(), app.allowed_hosts(), app.auth_js(&packages)];
+        notes.extend(others.into_iter().flatten());
     }
     notes
 }
@@ -63,7 +64,8 @@ impl NewApp<'_> {
     /// One note for each variable: drivers for several SQL databases are alternatives.
     fn databases(&self, packages: &Packages) -> Vec<Note> {
         let app = self.history.app.as_ref().map_or("APP", |app| app.as_str());
-        let framework = ["artisan", "manage.py"].into_iter().find(|file| self.files.has_file(file));
+        let frameworks = [("artisan", "Laravel"), ("manage.py", "Django")];
+        let framework = frameworks.into_iter().find(|(file, _)| self.files.has_file(file)).map(|(_, name)| name);
         let (mut notes, mut named) = (Vec::new(), Vec::new());
         let of_servers = SERVERS.map(|(kind, name, variable, drivers)| (kind, name, variable, packages.find(drivers)));
         let of_any = ("postgres", "a SQL database", "DATABASE_URL", packages.find(MAPPERS).or(framework));
@@ -74,7 +76,7 @@ impl NewApp<'_> {
             named.push(variable);
             let service = if variable == "DATABASE_URL" { "db" } else { kind };
             notes.push(Note::warning(format!(
-                "the app has {evidence}, so it may need {name}, and none is attached. `pontoon db create {kind} {app}-{service} --attach \
+                "the app depends on {evidence}, so it may need {name}, and none is attached. `pontoon db create {kind} {app}-{service} --attach \
                  {app}` sets {variable}; check that the app reads that"
             )));
         }
@@ -94,9 +96,9 @@ impl NewApp<'_> {
         let has_server =
             SERVERS.iter().any(|server| packages.find(server.3).is_some()) || packages.find(MAPPERS).is_some();
         let is_plain_php = self.language == "php" && !has_server && !self.files.has_file("artisan");
-        // Beside the driver of a server, SQLite is usually for development.
-        let has_driver = SERVERS[..2].iter().any(|server| packages.find(server.3).is_some());
-        let package = packages.find(LOCAL_FILES).filter(|name| !(has_driver && name.contains("sqlite")));
+        // Rails says itself whether SQLite is only for development.
+        let is_for_development = |name: &str| name == "sqlite3" && self.files.has_file("config/database.yml");
+        let package = packages.find(LOCAL_FILES).filter(|name| !is_for_development(name)).or(self.active_storage());
         let evidence = match WRITES.into_iter().find(is_in_code).map(|(_, what)| what).or(package) {
             _ if has_volume => return None,
             Some(what) => format!("the app uses {what}, and so may keep data in files. These are"),
@@ -107,6 +109,13 @@ impl NewApp<'_> {
             "{evidence} lost at each deploy and restart, unless their folder is a volume: add data = {{ path = \"/app/FOLDER\" }} under \
              [volumes] in pontoon.toml"
         )))
+    }
+
+    fn active_storage(&self) -> Option<&'static str> {
+        let is_local =
+            self.files.text("config/environments/production.rb")?.contains("active_storage.service = :local");
+        let has_tables = self.files.names_in("db/migrate").any(|name| name.contains("active_storage"));
+        (is_local && has_tables).then_some("Active Storage")
     }
 
     fn mentions_in_code(&self, word: &str) -> bool {
@@ -125,8 +134,11 @@ impl NewApp<'_> {
         let in_scripts = self.files.texts().any(|(path, text)| is_started(path) && migrates(text));
         let in_start =
             crate::node::scripts(self.files).iter().any(|(name, line)| name.ends_with("start") && migrates(line));
-        // An image usually has an entrypoint for that.
-        let is_done = self.language == "dockerfile"
+        // A script in an image may do it.
+        let dockerfile = self.files.text(own_image::path_of(self.files, self.manifest));
+        let in_image =
+            |text: &str| migrates(text) || ["ENTRYPOINT", ".sh", "supervisor"].iter().any(|word| text.contains(word));
+        let is_done = (self.language == "dockerfile" && dockerfile.is_none_or(in_image))
             || self.commands.contains_key(&ProcessName::release())
             || self.commands.values().any(|line| migrates(line))
             || in_scripts
@@ -169,6 +181,16 @@ impl NewApp<'_> {
                 "{path} answers 400 for host names that are not in ALLOWED_HOSTS; add the app's there, which it gets as PONTOON_DOMAIN"
             ),
         }))
+    }
+
+    /// It finds its address by itself only on Vercel.
+    fn auth_js(&self, packages: &Packages) -> Option<Note> {
+        let is_set = ["AUTH_URL", "AUTH_TRUST_HOST", "NEXTAUTH_URL"].iter().any(|name| self.has_variable(name));
+        packages.find("next-auth").filter(|_| !is_set).map(|_| {
+            Note::warning(
+                "next-auth signs nobody in until NEXTAUTH_URL is the app's URL; set that with `pontoon env set`".into(),
+            )
+        })
     }
 
     fn example_variables(&self) -> Option<Note> {

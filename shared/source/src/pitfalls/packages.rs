@@ -36,7 +36,7 @@ pub(super) const SERVERS: [(&str, &str, &str, &str); 4] = [
 /// They work with any SQL database.
 pub(super) const MAPPERS: &str = "sqlalchemy flask-sqlalchemy sqlmodel peewee dj-database-url doctrine/orm doctrine-bundle typeorm sequelize spring-boot-starter-data-jpa";
 /// Databases in a file, and what stores uploads on the disk by default.
-pub(super) const LOCAL_FILES: &str = "sqlite sqlite3 better-sqlite3 aiosqlite go-sqlite3 rusqlite sqlite-jdbc ext-pdo_sqlite lowdb nedb tinydb bbolt bolt badger sled multer carrierwave";
+pub(super) const LOCAL_FILES: &str = "sqlite sqlite3 better-sqlite3 aiosqlite go-sqlite3 rusqlite sqlite-jdbc ext-pdo_sqlite lowdb nedb tinydb bbolt bolt badger sled multer carrierwave laravel-medialibrary";
 
 pub(super) struct Packages(BTreeSet<String>);
 
@@ -59,7 +59,8 @@ impl Packages {
             .flat_map(str::lines)
             .filter(|line| line.contains("provider"));
         for line in lines.chain(providers).map(str::trim) {
-            if !line.starts_with(['#', '/']) && !line.ends_with("// indirect") {
+            // Go also lists what its packages need. An ORM brings SQLite only if it is used.
+            if !line.starts_with(['#', '/']) && (!line.ends_with("// indirect") || line.contains("go-sqlite3")) {
                 let words = line.split(|sign: char| !sign.is_ascii_alphanumeric() && !"-_".contains(sign));
                 names.extend(words.map(str::to_ascii_lowercase));
             }

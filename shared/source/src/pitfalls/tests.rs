@@ -184,3 +184,19 @@ fn a_new_app_is_told_if_its_port_is_a_guess() {
     let (guessed, named) = (("Dockerfile", "FROM debian\nCMD serve"), ("Dockerfile", "FROM debian\nCMD serve $PORT"));
     check_with(&new_app(&[]), &[(&[guessed], "go to port 8080"), (&[named], ""), (&[SERVES], "")]);
 }
+
+#[test]
+fn frameworks_that_store_uploads_or_need_their_address_are_named() {
+    let storage = ("config/environments/production.rb", "config.active_storage.service = :local");
+    let auth = ("package.json", r#"{"dependencies": {"next-auth": "5"}}"#);
+    check_with(
+        &new_app(&["DATABASE_URL"]),
+        &[
+            (&[SERVES, storage, ("db/migrate/1_create_active_storage_tables.rb", "")], "uses Active Storage"),
+            (&[SERVES, storage], ""),
+            (&[SERVES, auth], "NEXTAUTH_URL"),
+            (&[SERVES, ("manage.py", "")], "`release: python manage.py migrate`"),
+            (&[("Dockerfile", "FROM a\nCMD ./start.sh"), ("manage.py", "")], ""),
+        ],
+    );
+}
