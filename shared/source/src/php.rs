@@ -69,7 +69,7 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     let (root, because) = present().or_else(scaffold).ok_or_else(|| {
         SourceError::Bad(format!(
             "this is a PHP app, but its document root is unknown: looked for a Procfile, for [processes] in \
-             pontoon.toml, and for index.php in the top folder and in {}. Add it, or write for example `web = \
+             pontoon.toml, and for index.php in the top folder and in {}. Add an index.php, or write for example `web = \
              \"/pontoon/serve-php FOLDER\"` below [processes] in pontoon.toml",
             ROOTS[..ROOTS.len() - 1].join(", ")
         ))

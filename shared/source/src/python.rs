@@ -97,6 +97,13 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     let Some(Served { target, factory, asgi }) = served(files, has) else {
         // A program that listens on $PORT by itself.
         let script = script.ok_or_else(|| {
+            let nested = files.paths().find_map(|path| path.strip_suffix("/manage.py"));
+            if let Some(folder) = nested {
+                return SourceError::Bad(format!(
+                    "this is a Django app, but its manage.py is in {folder}. Write a Procfile with a line like `web: gunicorn --bind \
+                     0.0.0.0:$PORT --chdir {folder} PROJECT.wsgi`, and add gunicorn to its packages"
+                ));
+            }
             SourceError::Bad(
                 "this is a Python app, but it has no start command: looked for a Procfile, for [processes] in \
                  pontoon.toml, for a WSGI or ASGI object `app` or `application` in app.py, main.py, wsgi.py, \
