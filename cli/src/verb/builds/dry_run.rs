@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use pontoon_api::builds::runtimes;
 use pontoon_api::manifest::{Variable, initial_scale};
 use pontoon_api::{Release, call};
-use pontoon_model::{AppName, ProcessName, Runtime, Scale};
+use pontoon_model::{AppName, Language, ProcessName, Runtime, Scale};
 use pontoon_source::{Detected, History};
 use serde_json::json;
 use tokio::time::timeout;
@@ -149,6 +149,13 @@ fn print(format: Format, packed: &Packed, detected: Detected) -> anyhow::Result<
     let (runtime, because) = (detected.label(), detected.because.clone());
     let notes = packed.warnings.iter().cloned().chain(detected.notes.iter().map(ToString::to_string));
     let notes: Vec<_> = notes.chain(packed.docker_note(&runtime)).collect();
+    // What the source cannot tell, and what most often goes wrong.
+    let mut rules = Vec::new();
+    if detected.language != Language::Static {
+        let has_web = detected.processes.contains_key(&ProcessName::web()) && !detected.builder.is_image();
+        rules.extend(has_web.then_some("web must listen on 0.0.0.0, at the port in $PORT"));
+        rules.push("files that it writes outside of volumes are lost at each deploy and restart");
+    }
     let (build, needs) = (&detected.manifest.build.command, Needs::of(&detected)?);
     let commands: BTreeMap<_, _> =
         detected.processes.into_iter().map(|(name, process)| (name, process.command)).collect();
@@ -160,7 +167,8 @@ fn print(format: Format, packed: &Packed, detected: Detected) -> anyhow::Result<
     Ok(output::print(format, &value, |_| {
         let mut lines = vec![format!("{runtime}, detected by {because}")];
         lines.extend(build.iter().map(|command| format!("built with: {command}")));
-        lines.extend(processes(&commands).chain(needs.lines()).chain(notes.iter().cloned()));
+        lines.extend(processes(&commands).chain(needs.lines()));
+        lines.extend(rules.iter().map(|rule| (*rule).to_owned()).chain(notes.iter().cloned()));
         lines.push(format!("\n{} files to upload ({}):", packed.files.len(), size(packed.size)));
         lines.extend(packed.files.iter().map(|path| format!("  {}", path.display())));
         if !packed.ignored.is_empty() {
