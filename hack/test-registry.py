@@ -3,7 +3,7 @@
 
 usage: hack/test-registry.py BINARY [GIGABYTES]
 
-With GIGABYTES, it also deploys an image with a layer of that size, and prints the cluster's memory.
+With GIGABYTES, it also deploys an image with a layer of that size, and prints the cluster's memory. That takes seven times as much disk space.
 Needs Docker, perl, openssl and Debian's mirror. Docker does not check the certificate of a registry on loopback.
 """
 
@@ -281,6 +281,23 @@ def updates(registry: Registry, cluster: Cluster) -> None:
     print("registry: an automatic update in the maintenance window", flush=True)
 
 
+def keeps_digest(registry: Registry, cluster: Cluster) -> None:
+    """A compose service must not get the image of its failed update with its next change."""
+    text = f"services:\n  site:\n    image: {cluster.image}:data\n    ports: ['8080:8080']\n    environment: [PORT=8080]\n"
+    Path("empty/compose.yaml").write_text(text)
+    registry.push_with_data("first")
+    cluster.prints("app create blog-site", "blog-site")
+    assert cluster.run(f"registry login {registry.host} --username {USER} --password-stdin --app blog-site", PASSWORD)[0]
+    cluster.prints("deploy compose.yaml --app blog --pull", "site")
+    registry.push_with_data("bad")
+    cluster.prints("image update --project blog", "the data of snapshot", succeeds=False)
+    Path("empty/compose.yaml").write_text(text + "    working_dir: /data\n")
+    cluster.prints("deploy compose.yaml --app blog", "site")
+    assert cluster.page("blog-site") == "first;first;first;", cluster.page("blog-site")
+    Path("empty/compose.yaml").unlink()
+    print("registry: a compose service keeps its digest", flush=True)
+
+
 def cases(registry: Registry, cluster: Cluster, gigabytes: float) -> None:
     assert cluster.run("app create shop")[0]
     both = [registry.push(None, "foreign", on="s390x"), registry.push(None, "an index")]
@@ -311,6 +328,7 @@ def cases(registry: Registry, cluster: Cluster, gigabytes: float) -> None:
         cluster.refuses(":zstd", "needs Docker 23")
 
     updates(registry, cluster)
+    keeps_digest(registry, cluster)
 
     if gigabytes:
         registry.push("large", f"{gigabytes} GB", more=registry.large_layer(gigabytes))

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use pontoon_core::RejectedKind;
 use pontoon_core::command::*;
 use pontoon_core::operations::{Next, image_update, next};
-use pontoon_core::{RejectedKind, view};
 use pontoon_model::operations::{Author, Outcome, Step, Stop};
 use pontoon_model::*;
 
-use crate::common::{World, refused};
+use crate::common::{World, assignment, refused};
 use crate::operations::{finish_task, operation, replace_leader, running_builds, source, store, volume_tasks};
 use crate::replica::{cluster, name};
 
@@ -125,8 +125,7 @@ fn an_update_takes_its_snapshot_after_the_pull_and_changes_only_the_image() {
     assert_eq!((live_digest(&world), live.env.len(), live.settings.volumes.len()), ("sha256:new", 0, 1));
     assert_eq!(world.state.copies_of(&app()).unwrap().snapshots.len(), 1);
     let host = &world.state.servos().next().unwrap().host;
-    let assigned = view::assignment(&world.state, host, |_, _| Ok::<_, ()>(String::new())).unwrap();
-    assert_eq!(assigned.servos[0].image_tag.as_deref(), Some("wiki:2"));
+    assert_eq!(assignment(&world.state, host).servos[0].image_tag.as_deref(), Some("wiki:2"));
 }
 
 #[test]
@@ -150,6 +149,12 @@ fn an_image_that_never_becomes_healthy_is_replaced_by_the_previous_one_with_its_
     assert!(outcome.left.unwrap().contains("previous image and the data of snapshot 1"));
     assert_eq!((live_digest(&world), has_restored(&world)), ("sha256:old", true));
     assert!(world.state.servos().any(|servo| servo.status == ServoStatus::Ready));
+
+    world.apply(source(&app(), ReleaseSettings::default())).unwrap();
+    world.settle();
+    let host = running_builds(&world)[0].host.clone().unwrap();
+    assert_eq!(assignment(&world.state, &host).builds[0].pinned.as_ref(), world.state.image_tag(&app()));
+    world.apply(CancelBuild { app: app(), build: running_builds(&world)[0].id }).unwrap();
 
     world.tick(Duration::from_hours(7 * 24));
     world.converge();

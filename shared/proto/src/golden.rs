@@ -293,6 +293,7 @@ fn level_5(text: &mut String) {
         cache_owner: Some("team.1".into()),
         splits_layers: true,
         reports_tag: true,
+        pinned: Some(pontoon_model::ImageTag { name: "ghost:5".into(), digest: None }),
         ..build_spec()
     };
     let walled = assignment(

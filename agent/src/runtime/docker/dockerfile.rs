@@ -113,10 +113,14 @@ impl DockerRuntime {
         let recipe = Recipe { path, context, arguments: arguments(&parsed, &job.spec), logins, pulls };
         let in_file = |why| format!("{path}, {why}");
         let known = BTreeMap::from_iter(super::classic::platform_arguments().chain(recipe.arguments.clone()));
+        let pinned = job.spec.pinned.as_ref().filter(|tag| !pulls && parsed.only_tag() == Some(&tag.name));
+        if let Some(digest) = pinned.and_then(|tag| tag.digest.as_ref()) {
+            parsed.pin_only_tag(digest);
+        }
         self.check_images(parsed.pin_images(&known).map_err(in_file)?, &recipe.logins, job.spec.wall.is_none()).await?;
         let tag = match parsed.only_tag().filter(|_| job.spec.reports_tag) {
             Some(name) => self.tag_for_build(name, pulls, &recipe.logins).await,
-            None => None,
+            None => pinned.cloned(),
         };
         let mut _downloads = None;
         if let Some(wall) = &job.spec.wall {

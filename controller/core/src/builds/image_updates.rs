@@ -20,6 +20,15 @@ impl State {
         self.live_release(app)?.settings.image_tag.as_ref()
     }
 
+    /// The live image, for a build that must not get another by chance. Its host may have pulled a newer one for an update that has failed.
+    pub(crate) fn pinned_image(&self, app: &AppName) -> Option<&ImageTag> {
+        let live = self.live_release(app)?;
+        let has_failed =
+            |other: &Arc<Release>| other.number > live.number && other.settings.image_tag != live.settings.image_tag;
+        let is_pinned = live.is_compose_service() || self.releases(app).any(has_failed);
+        live.settings.image_tag.as_ref().filter(|_| is_pinned)
+    }
+
     /// The build of an update, or why the app cannot have one.
     pub fn image_build(&self, app: &AppName) -> Result<BuildSource, Rejected> {
         self.app_or_reject(app)?;

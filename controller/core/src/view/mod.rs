@@ -278,6 +278,7 @@ fn build_spec<E>(
         layered: state.hosts_that_belong().all(|host| host.has_level_5()),
         splits_layers: state.hosts_that_belong().all(|host| host.has_level_6()),
         reports_tag: state.feature_level() >= level::IMAGE_UPDATES,
+        pinned: state.pinned_image(&build.app).cloned(),
         wall: state.wall_of(&build.app),
         cache_owner: state
             .app(&build.app)

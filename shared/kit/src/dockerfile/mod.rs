@@ -78,6 +78,14 @@ impl Dockerfile {
         from.rest.split_whitespace().next().filter(|name| is_plain && !name.contains(['@', '$']) && *name != "scratch")
     }
 
+    /// Adds a digest to [`Self::only_tag`].
+    pub fn pin_only_tag(&mut self, digest: &str) {
+        if let Some(name) = self.only_tag().map(str::to_owned) {
+            let from = &mut self.instructions[0];
+            from.rest = from.rest.replacen(&name, &format!("{name}@{digest}"), 1);
+        }
+    }
+
     /// The arguments of the instructions with this name, in all stages.
     pub fn all(&self, name: &str) -> Vec<&str> {
         self.instructions.iter().filter(|one| one.name == name).map(|one| one.rest.as_str()).collect()

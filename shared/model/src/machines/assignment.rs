@@ -241,6 +241,9 @@ pub struct BuildSpec {
     /// Whether the controllers can store [`crate::ImageFacts::tag`].
     #[since(6)]
     pub reports_tag: bool,
+    /// If the Dockerfile names this tag and the build does not pull, it gets this digest, whichever the host has for the tag.
+    #[since(6)]
+    pub pinned: Option<crate::ImageTag>,
 }
 
 impl BuildSpec {
@@ -265,6 +268,7 @@ impl BuildSpec {
             cache_owner: None,
             splits_layers: false,
             reports_tag: false,
+            pinned: None,
             wall: None,
         }
     }
