@@ -186,7 +186,9 @@ fn a_former_leader_cannot_finish_a_task() {
 #[test]
 fn snapshots_on_request_push_out_no_scheduled_one_for_48_hours() {
     let mut world = world();
-    world.apply(StartVolumeTask { app: name("db"), action: VolumeAction::Snapshot, scheduled: true }).unwrap();
+    world
+        .apply(StartVolumeTask { app: name("db"), action: VolumeAction::Snapshot, scheduled: true, only: [].into() })
+        .unwrap();
     step(&mut world, TaskStep::Begin).unwrap();
     store_snapshot(&mut world, None).unwrap();
     let numbers = |world: &World| Vec::from_iter(copies(world).snapshots.iter().map(|snapshot| snapshot.number));
@@ -212,7 +214,9 @@ fn the_database_of_an_image_is_dumped_once_a_day_and_on_request() {
     world.converge();
     let mut is_dumped = |hours_later, scheduled| {
         world.tick(Duration::from_hours(hours_later));
-        world.apply(StartVolumeTask { app: app.clone(), action: VolumeAction::Snapshot, scheduled }).unwrap();
+        world
+            .apply(StartVolumeTask { app: app.clone(), action: VolumeAction::Snapshot, scheduled, only: [].into() })
+            .unwrap();
         let due = volumes::dumps::due(&world.state, world.state.volumes_of(&app).unwrap(), world.now);
         let dumps =
             Vec::from_iter(due.iter().map(|_| Dump { app: app.clone(), state: DumpState::Verified, error: None }));

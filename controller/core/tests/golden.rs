@@ -871,6 +871,7 @@ fn copies(at: Timestamp) -> Copies {
             has_writes_after: None,
         }],
         task: Some(VolumeTask {
+            only: [].into(),
             id: 7,
             started_at: at,
             action,
@@ -1107,6 +1108,7 @@ fn commands_with_later_fields() -> Vec<Command> {
         ChangePool { name: "rented".into(), change: PoolChange::SoldOut { error: "why".into() }, why: String::new() }
             .into(),
         StartVolumeTask {
+            only: [].into(),
             app: app(),
             action: VolumeAction::Restore {
                 snapshot: 2,

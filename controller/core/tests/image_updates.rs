@@ -232,3 +232,37 @@ fn only_apps_that_run_a_tag_and_have_asked_for_it_are_updated() {
         "does not run a tag",
     );
 }
+
+#[test]
+fn a_restore_spares_the_services_that_users_have_reached_meanwhile() {
+    for (other_process, expected) in [("web", ["data"].as_slice()), ("server", &["data", "other"])] {
+        let mut world = cluster(&["a/east", "b/west"]);
+        let plan = |app: &str, process: &str, volume: &str| {
+            let volumes = [(volume.to_owned(), VolumeSettings { path: "/data".into(), ..Default::default() })].into();
+            let mut build = source(&name(app), ReleaseSettings { volumes, ..Default::default() });
+            build.processes = [(name(process), Process { command: "serve".into() })].into();
+            let deployed =
+                Deployed { image: "a".into(), variables: [].into(), fingerprint: Digest([1; 32]), bundle: None };
+            let scale = Scale { count: Count::anywhere(1), size: Size::default() };
+            let change = ServiceChange { needs: [].into(), env: [].into(), process: name(process), scale, deployed };
+            let action = ServiceAction::Deploy(Box::new((build, change)));
+            (app.to_owned(), ServicePlan { app: name(app), aliases: [].into(), domains: Vec::new(), action })
+        };
+        let services = [plan("wiki", "web", "data"), plan("wiki-other", other_process, "other")].into();
+        let (variables, local_variables, copies, template) = Default::default();
+        let project = name("wiki");
+        world
+            .apply(DeployProject { project, is_group: true, services, variables, local_variables, copies, template })
+            .unwrap();
+        (0..2).for_each(|_| end_build(&mut world, "sha256:old"));
+        world.converge();
+        let before = world.state.volumes_of(&app()).unwrap().clone();
+
+        let id = run_to_deploy(&mut world);
+        crash_new_servo(&mut world);
+        run_to_end(&mut world, id, "sha256:new");
+        let after = &world.state.volumes_of(&app()).unwrap().volumes;
+        let replaced = after.iter().filter(|(name, volume)| before.volumes[*name].generation != volume.generation);
+        assert_eq!(Vec::from_iter(replaced.map(|(name, _)| name.as_str())), expected, "{other_process}");
+    }
+}

@@ -199,7 +199,8 @@ fn work(world: &mut World) {
 }
 
 pub(crate) fn finish_task(world: &mut World, app: &AppName, task: &VolumeTask) {
-    let volumes = BTreeSet::from(["data".to_owned()]);
+    let mut volumes = BTreeSet::from(["data".to_owned()]);
+    volumes.extend(world.state.volumes_of(app).iter().flat_map(|row| row.volumes.keys()).cloned());
     let steps = if task.action == VolumeAction::Snapshot {
         let location = Location::on(&name("b"), format!("{app}/_snapshot.{}", task.attempt));
         let snapshot = VolumeSnapshot::new(world.now, location.clone(), 1, Digest::of(b""), volumes);

@@ -256,7 +256,9 @@ fn an_import_switches_to_its_upload_unless_that_was_pruned() {
 
 /// Takes a snapshot as the leader does, and returns its repository.
 fn snapshot(world: &mut World) -> Location {
-    world.apply(StartVolumeTask { app: app(), action: VolumeAction::Snapshot, scheduled: true }).unwrap();
+    world
+        .apply(StartVolumeTask { app: app(), action: VolumeAction::Snapshot, scheduled: true, only: [].into() })
+        .unwrap();
     let place = volumes::snapshot_place(&world.state, world.state.volumes_of(&app()).unwrap());
     let known = volumes::open_repository(&world.state, &app(), &place).map(|known| known.location.clone());
     let location = known.unwrap_or_else(|| {

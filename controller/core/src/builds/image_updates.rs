@@ -57,6 +57,8 @@ impl State {
             image_tag: None,
             version: None,
             canary: None,
+            // The other services of its project run already.
+            start_retries: 0,
             autoscale: Default::default(),
             ..live.settings.clone()
         };

@@ -35,11 +35,14 @@ pub struct StartVolumeTask {
     /// See [`pontoon_model::VolumeTask::scheduled`].
     #[since(5)]
     pub scheduled: bool,
+    /// See [`pontoon_model::VolumeTask::only`].
+    #[since(6)]
+    pub only: BTreeSet<String>,
 }
 
 impl StartVolumeTask {
     pub fn new(app: AppName, action: VolumeAction) -> Self {
-        Self { app, action, scheduled: false }
+        Self { app, action, scheduled: false, only: BTreeSet::new() }
     }
 }
 

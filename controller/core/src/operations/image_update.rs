@@ -3,6 +3,7 @@
 //! The snapshot is restored only if that discards nothing that the app has served: it was stopped for the new image, and that never
 //! became healthy.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pontoon_model::operations::{Author, Begun, Kind, Operation, Plan, Step};
@@ -69,7 +70,10 @@ pub(super) fn follow_deploy(
     let (owner, result) = (state.data_owner(app), follow_watched_deployment(deployment));
     if begun.reverted.is_none() {
         let snapshot = snapshot_of(state, operation, app).filter(|_| needs_restore(state, deployment, now));
-        let restore = snapshot.map(|number| StartVolumeTask::new(owner.clone(), VolumeAction::restore(number, None)));
+        let restore = snapshot.zip(volumes_to_restore(state, app)).map(|(number, only)| StartVolumeTask {
+            only,
+            ..StartVolumeTask::new(owner.clone(), VolumeAction::restore(number, None))
+        });
         return match restore.map(|restore| vec![restore.into()]) {
             Some(commands) if state.after(&commands).is_ok() => Next::Advance(Advance::Revert(commands)),
             _ => result,
@@ -104,6 +108,19 @@ fn needs_restore(state: &State, deployment: &Deployment, now: Timestamp) -> bool
         && now.since(*at) < RESTORE_WITHIN
 }
 
+/// Empty for all of its project, if users reach that only through the app. Other services may have served them meanwhile, so then it is
+/// only its own volumes, and `None` if it shares one.
+fn volumes_to_restore(state: &State, app: &AppName) -> Option<BTreeSet<String>> {
+    let others = state.apps_of_owner(state.data_owner(app)).into_iter().filter(|other| *other != app);
+    let others = Vec::from_iter(others.filter_map(|other| state.live_release(other)));
+    if !others.iter().any(|other| other.processes.keys().any(|process| state.is_reached(&other.app, process))) {
+        return Some(BTreeSet::new());
+    }
+    let own: BTreeSet<_> = state.live_release(app)?.settings.volumes.keys().cloned().collect();
+    let is_shared = others.iter().flat_map(|other| other.settings.volumes.keys()).any(|name| own.contains(name));
+    (!is_shared).then_some(own)
+}
+
 /// That of the step before the deploy. A scheduled one may follow, with what the new image has written.
 fn snapshot_of(state: &State, operation: &Operation, app: &AppName) -> Option<u32> {
     let task = operation.begun.get(1).filter(|_| operation.step == 2)?.index;
@@ -136,12 +153,21 @@ pub(super) fn what_is_left(state: &State, operation: &Operation, app: &AppName) 
         Some(_) => format!("{app} runs the new image"),
     };
     let Some(number) = snapshot_of(state, operation, app) else { return image };
-    let by_hand = format!("`pontoon volume restore {number} --app {app}` goes back to the data from before the update");
+    let all =
+        if state.apps_of_owner(state.data_owner(app)).len() > 1 { ", for all services of its project" } else { "" };
+    let by_hand =
+        format!("`pontoon volume restore {number} --app {app}` goes back to the data from before the update{all}");
     match restore_of(state, app, begun).map(|task| &task.error) {
-        Some(None) => format!(
-            "{image} and the data of snapshot {number}. The files that the new image has left are set aside; see `pontoon volume show \
-             --app {app}`"
-        ),
+        Some(None) => {
+            let whose = match volumes_to_restore(state, app) {
+                _ if state.apps_of_owner(state.data_owner(app)).len() == 1 => "",
+                Some(only) if only.is_empty() => ", as do all other services of its project",
+                _ => "; the other services of its project keep their data",
+            };
+            format!(
+                "{image} and the data of snapshot {number}{whose}. The newer files are set aside; see `pontoon volume show --app {app}`"
+            )
+        }
         Some(Some(error)) => format!("{image}, but its data was not restored: {error}. {by_hand}"),
         None => format!("{image} and its current data. If the new image has damaged that, {by_hand}"),
     }

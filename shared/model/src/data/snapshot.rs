@@ -323,6 +323,9 @@ pub struct VolumeTask {
     pub scratch: Vec<Location>,
     /// The one-off that loads a dump.
     pub loader: Option<ServoId>,
+    /// The only volumes that a restore replaces; empty for all.
+    #[since(6)]
+    pub only: BTreeSet<String>,
     /// Whether it is a snapshot that nobody asked for. That gives way to any command, and is taken later instead.
     #[since(5)]
     pub scheduled: bool,

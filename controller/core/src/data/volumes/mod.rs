@@ -60,7 +60,7 @@ pub fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask> {
     let all = state.volumes().filter_map(|row| {
         let action = due(state, row, now)?;
         let scheduled = action == VolumeAction::Snapshot && state.feature_level() >= level::SCHEDULED_SNAPSHOTS;
-        Some(StartVolumeTask { app: row.app.clone(), action, scheduled })
+        Some(StartVolumeTask { scheduled, ..StartVolumeTask::new(row.app.clone(), action) })
     });
     let possible = all.filter(|task| !running.contains(&discriminant(&task.action)));
     possible.min_by_key(|task| Some(state.copies_of(&task.app)?.ended.last()?.id))

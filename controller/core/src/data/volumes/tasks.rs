@@ -28,15 +28,16 @@ const KEPT_TASKS: usize = 10;
 impl State {
     pub(crate) fn start_volume_task(
         &mut self,
-        StartVolumeTask { app, action, scheduled }: &StartVolumeTask,
+        StartVolumeTask { app, action, scheduled, only }: &StartVolumeTask,
     ) -> Outcome {
         if let Some(task) = self.volume_task(app).filter(|task| !self.gives_way(task, action, *scheduled)) {
             return Err(busy(app, task));
         }
         let (id, started_at, action) = (self.header.index, self.header.time, self.checked_action(app, action)?);
         self.discard_attempt(app);
-        let (scratch, scheduled) = (Vec::new(), *scheduled);
-        let task = VolumeTask { id, started_at, action, attempt: id, halted: false, scratch, loader: None, scheduled };
+        let (scratch, scheduled, only) = (Vec::new(), *scheduled, only.clone());
+        let task =
+            VolumeTask { id, started_at, action, attempt: id, halted: false, scratch, loader: None, scheduled, only };
         self.change_copies(app, |copies| (copies.task, copies.archive.first_base_task) = (Some(task), None));
         Ok(Reply::Done)
     }
@@ -400,6 +401,8 @@ impl State {
         };
         self.dissolve_members(app, &why);
         let moves = old.as_ref().is_some_and(|row| row.host != *to);
+        // The copies of the others are deleted with the attempt.
+        let names = if moves || task.only.is_empty() { names } else { &(names & &task.only) };
         let known = self.copies_of(app).map_or(0, |copies| copies.leftovers.len());
         self.set_aside(app, |name| moves || names.contains(name), &why, delete_at);
         if let VolumeAction::UseReplica { synced_at, .. } = task.action {

@@ -34,7 +34,10 @@ impl State {
                 let is_due = |copies: &&Copies| copies.task.is_none() && copies.history_without_base().is_some();
                 self.copies_of(app).filter(is_due).ok_or_else(|| outdated(app))?;
                 let action = VolumeAction::Snapshot;
-                self.start_volume_task(&StartVolumeTask { app: app.clone(), action, scheduled: true })?;
+                self.start_volume_task(&StartVolumeTask {
+                    scheduled: true,
+                    ..StartVolumeTask::new(app.clone(), action)
+                })?;
                 self.change_copies(app, |copies| copies.archive.first_base_task = Some(id));
             }
             ArchiveStep::Deleted { series, before } => self.change_copies(app, |copies| {
