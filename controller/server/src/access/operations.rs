@@ -26,7 +26,15 @@ pub(crate) async fn show(
 }
 
 fn is_allowed(caller: &Caller, state: &State, endpoint: Endpoint, query: &OperationsQuery) -> bool {
-    let path = endpoint.path().replace("{app}", query.app.as_ref().map_or("", |app| app.as_str()));
+    // The git settings of a project are under its name.
+    let of_project =
+        query.project.as_ref().filter(|_| query.app.is_none() && endpoint.path().starts_with("/v1/apps/{app}/git"));
+    let name = query.app.as_ref().map(|app| app.as_str()).or(of_project.map(|project| project.as_str()));
+    let path = endpoint.path().replace("{app}", name.unwrap_or_default());
+    let needs_admin = matches!(endpoint, Endpoint::ConnectGit | Endpoint::DisconnectGit);
+    if of_project.is_some_and(|project| needs_admin && caller.check_role(project, Role::Admin).is_err()) {
+        return false;
+    }
     let project = query.project.as_ref().filter(|_| path.contains("{project}"));
     let caller = caller.clone().calling(state, endpoint.needs(), &path);
     caller.check(state, endpoint.needs(), &path).is_ok()

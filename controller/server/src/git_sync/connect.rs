@@ -149,10 +149,14 @@ pub(crate) async fn find_repositories(
 
 pub(crate) async fn disconnect(
     Context(sync): Context<GitSync>,
+    caller: Caller,
     key: Key,
     Path(app): Path<AppName>,
 ) -> ApiResult<Applied<GitChanged>> {
     let before = sync.api.cluster.newest_state().await?.git_of(&app).cloned();
+    if before.as_ref().is_some_and(|row| row.is_compose) {
+        caller.check_role(&(&app).into(), Role::Admin)?;
+    }
     let (_, index) = sync.api.cluster.propose(key, ChangeGit { app, change: GitChange::Disconnect }).await?;
     let mut notes = Vec::new();
     if let Some(row) = before {
