@@ -3,11 +3,21 @@
 use pontoon_api::problems::Severity::Warning;
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
-use pontoon_model::AppName;
 use pontoon_model::git::{GitRow, Outcome};
+use pontoon_model::{AppName, Project};
 
 pub(crate) fn all(state: &State, app: &AppName) -> Vec<Problem> {
-    let Some(row) = row_of(state, app) else { return Vec::new() };
+    state.git_of(app).filter(|row| !row.is_compose).map(|row| of_row(state, row, app)).unwrap_or_default()
+}
+
+/// They are shown with its main service, once it has one.
+pub(crate) fn of_project(state: &State, project: &Project) -> Vec<Problem> {
+    let row = project.group.as_ref().and_then(|group| state.git_of(&group.name)).filter(|row| row.is_compose);
+    row.map(|row| of_row(state, row, state.main_service(project).map_or(&row.app, |main| &main.name)))
+        .unwrap_or_default()
+}
+
+fn of_row(state: &State, row: &GitRow, app: &AppName) -> Vec<Problem> {
     let name = &row.app;
     if let (true, Err(paused)) = (row.is_compose, state.check_repository_not_paused(name)) {
         return vec![Problem::of_app(Warning, Kind::AuthorGone, app, paused.message)];
@@ -22,15 +32,4 @@ pub(crate) fn all(state: &State, app: &AppName) -> Vec<Problem> {
             .next_step(format!("`pontoon git show --app {name}` says why"))
     });
     failing.into_iter().chain(failed).collect()
-}
-
-/// The problems of a connected compose file are shown with its main service.
-fn row_of<'a>(state: &'a State, app: &AppName) -> Option<&'a GitRow> {
-    let own = state.git_of(app).filter(|row| !row.is_compose);
-    let of_project = || {
-        let project = state.project_of(app)?;
-        let row = state.git_of(&project.group.as_ref()?.name).filter(|row| row.is_compose)?;
-        state.main_service(project).is_some_and(|main| main.name == *app).then_some(row)
-    };
-    Some(own.or_else(of_project)?)
 }

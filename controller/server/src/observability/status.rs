@@ -101,7 +101,10 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
         problems.extend(problems::of_cluster(state, reports, &this, now, api.acme_by_dns));
     }
     let own_projects = state.projects().filter(|project| caller.can_read_project(project));
-    problems.extend(own_projects.filter_map(|project| crate::projects::disk::problem(project)));
+    for project in own_projects {
+        problems.extend(crate::projects::disk::problem(project));
+        problems.extend(crate::git_sync::problems::of_project(state, project));
+    }
     let waiting = api.wait_reasons.by_app(state);
     let facts = AppFacts { apps: &apps, serving: &servos.serving, waiting: &waiting };
     problems.extend(problems::of_apps(state, reports, &facts, now));
