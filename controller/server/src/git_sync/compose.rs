@@ -85,7 +85,15 @@ impl Watcher {
             self.checkout.compose_files(&attempt.commit.id, &self.connection.row()?.source, trusted).await?;
         let sources = GitSources { downloads: sync.downloads.clone(), repositories: sync.repositories.clone() };
         let caller = Caller::for_project(&project, &state);
-        let plan = upload::deploy_upload(api, &sources, &caller, project, files, false, false).await?.body;
+        let original = state.project(&project).and_then(|row| row.preview_of.as_ref());
+        let plan = upload::deploy_upload(api, &sources, &caller, project.clone(), files, false, false).await;
+        let plan = plan
+            .map_err(|error| match original.filter(|_| !error.is_transient()) {
+                Some(of) => error
+                    .within(&format!("its variables are those of `pontoon git previews on --env … --app {}`", of.app)),
+                None => error,
+            })?
+            .body;
         attempt.notes =
             noted(warnings.into_iter().chain(plan.notes.iter().map(|note| format!("note: {note}"))).collect());
         attempt.operation = plan.operation;

@@ -134,6 +134,7 @@ pub(crate) fn cards(app: &AppName, status: &GitStatus) -> Markup {
             (fact("URL", &connection.url))
             (fact("Branch", or_dash(status.source.branch.as_ref())))
             @if let Some(folder) = &status.source.dir { (fact("Folder", folder)) }
+            @if let Some(file) = &status.source.manifest { (fact("Manifest", file)) }
             @if let Some(pattern) = &status.source.tags { (fact("Deployed tags", pattern)) }
             (fact("Checked every", text::seconds(connection.poll_seconds)))
             (fact("Last webhook", time_or(connection.last_webhook_at, "never")))
@@ -143,7 +144,7 @@ pub(crate) fn cards(app: &AppName, status: &GitStatus) -> Markup {
     };
     html! {
         (card("Repository").action(form(Endpoint::SyncGit, "/sync", "Check now")).action(connect("Edit")).action(disconnect).show(content))
-        (super::pull_requests::draw(app, connection, status.previews.as_ref()))
+        (super::pull_requests::draw(app, connection, status.previews.as_ref(), status.compose))
     }
 }
 

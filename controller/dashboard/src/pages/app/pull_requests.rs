@@ -15,12 +15,12 @@ pub(super) fn routes() -> Routes {
     ]
 }
 
-pub(super) fn draw(app: &AppName, connection: &GitConnection, previews: Option<&Previews>) -> Markup {
+pub(super) fn draw(app: &AppName, connection: &GitConnection, previews: Option<&Previews>, is_compose: bool) -> Markup {
     let heading = card("Pull requests");
     let Some(previews) = previews else {
         return match connection.forge {
             None => heading.show(html! { p.hint { "With an access token, each pull request can get a preview." } }),
-            Some(_) => heading.action(settings(app, None)).show(html! { p.hint { "Previews are off." } }),
+            Some(_) => heading.action(settings(app, None, is_compose)).show(html! { p.hint { "Previews are off." } }),
         };
     };
     let list = List::new("pull requests", &previews.pull_requests, |pull| pull.number.to_string())
@@ -29,33 +29,42 @@ pub(super) fn draw(app: &AppName, connection: &GitConnection, previews: Option<&
     let off = Form::new(Endpoint::EndPreviews, format!("/apps/{app}/git/previews/off"), "Turn off previews")
         .ask("All previews are destroyed with their data.");
     heading
-        .action(settings(app, Some(previews)))
+        .action(settings(app, Some(previews), is_compose))
         .action(off)
         .show(html! { (notices(Tone::Bad, &previews.error)) (list) })
 }
 
-fn settings(app: &AppName, now: Option<&Previews>) -> Markup {
+fn settings(app: &AppName, now: Option<&Previews>, is_compose: bool) -> Markup {
     let (defaults, verb) = (SetPreviews::default(), now.map_or("Turn on previews", |_| "Change previews"));
     let sleep = now.map_or(defaults.sleep_after_seconds, |now| now.sleep_after_seconds);
     let is_public = now.is_some_and(|now| !now.members && now.user.is_none());
-    let form = Form::new(Endpoint::SetPreviews, format!("/apps/{app}/git/previews"), verb).fields([
-        Field::number("limit", "Preview limit").value(now.map_or(defaults.limit, |now| now.limit)).required(),
-        Field::text("sleep", "Sleep without requests after").value(text::seconds(sleep)).required(),
-        Field::switch("public", "Anybody may visit them", is_public)
-            .hint("Otherwise only the project's members, or with basic auth those who know it."),
-    ]);
-    let form = form.more([
-        Field::text("fork", "Database to copy for each").maybe(now.and_then(|now| now.fork.as_ref())),
-        Field::switch("empty", "Copy it without its data", now.is_some_and(|now| now.empty)),
-        Field::secret("password", "Basic auth").hint("As `USER:PASSWORD`. Enter it each time you save."),
-        Field::area("processes", "Processes besides web", 2)
-            .example("worker = 1")
-            .maybe(now.map(|now| text::as_lines(&now.processes))),
-        super::variables::field("Variables", 3).hint("As in `.env`. Enter them each time you save."),
-    ]);
+    let limit = Field::number("limit", "Preview limit").value(now.map_or(defaults.limit, |now| now.limit)).required();
+    let public = Field::switch("public", "Anybody may visit them", is_public)
+        .hint("Otherwise only the project's members, or with basic auth those who know it.");
+    let password = Field::secret("password", "Basic auth").hint("As `USER:PASSWORD`. Enter it each time you save.");
+    let variables = super::variables::field("Variables", 3).hint("As in `.env`. Enter them each time you save.");
+    let form = Form::new(Endpoint::SetPreviews, format!("/apps/{app}/git/previews"), verb);
+    let form = match is_compose {
+        true => form.hidden("sleep", text::seconds(sleep)).fields([limit, public, variables]).more([password]),
+        false => form
+            .fields([
+                limit,
+                Field::text("sleep", "Sleep without requests after").value(text::seconds(sleep)).required(),
+                public,
+            ])
+            .more([
+                Field::text("fork", "Database to copy for each").maybe(now.and_then(|now| now.fork.as_ref())),
+                Field::switch("empty", "Copy it without its data", now.is_some_and(|now| now.empty)),
+                password,
+                Field::area("processes", "Processes besides web", 2)
+                    .example("worker = 1")
+                    .maybe(now.map(|now| text::as_lines(&now.processes))),
+                variables,
+            ]),
+    };
     match now {
         Some(_) => form.ask("Existing previews are destroyed with their data, and made anew."),
-        None => form.dialog("Each pull request gets an app of its own."),
+        None => form.dialog("Each pull request gets a preview of its own."),
     }
 }
 
