@@ -31,6 +31,9 @@ impl State {
 
     /// The build of an update, or why the app cannot have one.
     pub fn image_build(&self, app: &AppName) -> Result<BuildSource, Rejected> {
+        if self.app(app).is_none() && self.project(&app.into()).is_some() {
+            return Err(Rejected::invalid(format!("{app} is a project; use --project {app}, or name one of its apps")));
+        }
         self.app_or_reject(app)?;
         let live = self.live_release(app).ok_or_else(|| nothing_live(app))?;
         if live.settings.image_tag.is_none() {

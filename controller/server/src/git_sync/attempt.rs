@@ -110,7 +110,7 @@ pub(super) fn summary(app: &AppName, outcome: &Outcome) -> (Verdict, String) {
         Outcome::Deploying => (Verdict::Pending, "Deploying".into()),
         Outcome::Live(release) => (Verdict::Success, format!("Deployed as {release}")),
         Outcome::ProjectLive => (Verdict::Success, "Deployed".into()),
-        Outcome::Unchanged => (Verdict::Success, "No changes in the app's folder".into()),
+        Outcome::Unchanged => (Verdict::Success, "No changes in the watched paths".into()),
         Outcome::Failed(_) => (Verdict::Failure, format!("Failed; `pontoon git show --app {app}` says why")),
         Outcome::Closed => (Verdict::Success, "The preview was removed".into()),
         Outcome::Skipped => (Verdict::Success, "Not deployed, as its message asks".into()),

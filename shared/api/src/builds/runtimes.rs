@@ -44,7 +44,8 @@ pub fn all() -> impl Iterator<Item = Known> {
 pub fn label(runtime: &Runtime) -> String {
     let name = runtime.name();
     let label = all().find(|known| known.name == name).map_or_else(|| name.to_owned(), |known| known.label());
-    runtime.to_string().replacen(name, &label, 1)
+    // That label only tells a build to pull.
+    runtime.to_string().trim_end_matches(",@pull").replacen(name, &label, 1)
 }
 
 /// `[build] runtime`: a language, or one of its versions.

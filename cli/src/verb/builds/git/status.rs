@@ -94,7 +94,7 @@ fn state(head: &CommitDeploy) -> String {
         CommitState::Deploying if let Some(build) = head.build => format!("deploying build {build}"),
         CommitState::NeedsApproval => "needs approval".into(),
         CommitState::Waiting => "waiting: limit of previews reached".into(),
-        CommitState::Unchanged => "no changes in the app's folder".into(),
+        CommitState::Unchanged => "no changes in the watched paths".into(),
         CommitState::Skipped => "skipped, as its message asks; `pontoon git sync` deploys it".into(),
         CommitState::AwaitsCi => "not deployed yet: waiting for CI".into(),
         ref other => other.to_string(),
