@@ -166,7 +166,7 @@ pub struct Used {
     /// Bytes over the network, if the runtime counts them.
     pub received: Option<u64>,
     pub sent: Option<u64>,
-    /// Database files that it has written outside its volumes.
+    /// Databases and uploads that it has written outside its volumes.
     pub unkept: Vec<String>,
     /// `None` if it has none of Pontoon's.
     pub base_image: Option<BaseImageAge>,

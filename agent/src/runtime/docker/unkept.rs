@@ -1,4 +1,4 @@
-//! Finds database files that a servo has written into its container, where they last no longer than the servo.
+//! Finds databases and uploads that a servo has written into its container, where they last no longer than the servo.
 //!
 //! `docker diff` compares whole images and answers without a limit, so the container's writable layer is read instead.
 
@@ -15,8 +15,10 @@ use super::DockerRuntime;
 const ENDINGS: [&str; 7] = [".aof", ".db", ".db3", ".duckdb", ".rdb", ".sqlite", ".sqlite3"];
 /// Of PostgreSQL, MongoDB and MySQL.
 const NAMES: [&str; 3] = ["PG_VERSION", "WiredTiger", "ibdata1"];
+/// Folders that count once a file was written into them.
+const UPLOADS: [&str; 3] = ["media", "upload", "uploads"];
 /// Nobody means to keep what is in these.
-const SKIPPED: [&str; 6] = [".cache", "__pycache__", "cache", "node_modules", "run", "tmp"];
+const SKIPPED: [&str; 8] = [".cache", ".next", "staticfiles", "__pycache__", "cache", "node_modules", "run", "tmp"];
 /// The search runs with every report, so it must stay cheap.
 const MOST_ENTRIES: usize = 2_000;
 const MOST_DEPTH: usize = 8;
@@ -24,7 +26,7 @@ const MOST_FOUND: usize = 3;
 
 impl DockerRuntime {
     /// Their paths inside the servo. None if this agent may not read Docker's folder.
-    pub(super) async fn unkept_databases(&self, servo: ServoId) -> Vec<String> {
+    pub(super) async fn unkept_data(&self, servo: ServoId) -> Vec<String> {
         let Ok(Some(container)) = self.inspect(servo).await else { return Vec::new() };
         let named = container.graph_driver.and_then(|mut driver| driver.data.remove("UpperDir"));
         let process = container.state.and_then(|state| state.pid);
@@ -35,7 +37,7 @@ impl DockerRuntime {
             // Docker does not name the layer if containerd stores the images.
             let mounted = || writable_layer(&fs::read_to_string(format!("/proc/{}/mounts", process?)).ok()?);
             folders.extend(named.or_else(mounted).map(|layer| (layer, String::new())));
-            databases_in(&folders)
+            data_in(&folders)
         };
         pontoon_kit::spawn_blocking(search).await.unwrap_or_default()
     }
@@ -48,7 +50,7 @@ fn writable_layer(mounts: &str) -> Option<String> {
 }
 
 /// Each folder with its path on the host and inside the servo.
-fn databases_in(folders: &[(String, String)]) -> Vec<String> {
+fn data_in(folders: &[(String, String)]) -> Vec<String> {
     let mut search = Search::default();
     for (folder, inside) in folders.iter().filter(|(_, inside)| !inside.split('/').any(|name| SKIPPED.contains(&name)))
     {
@@ -79,9 +81,19 @@ impl Search {
                 && (NAMES.contains(&name.as_str()) || ENDINGS.iter().any(|ending| name.ends_with(ending)))
             {
                 self.found.push(format!("{inside}/{name}"));
+            } else if let Some(uploads) = uploads_folder(inside).filter(|_| kind.is_file())
+                && !self.found.iter().any(|found| found == uploads)
+            {
+                self.found.push(uploads.to_owned());
             }
         }
     }
+}
+
+/// `/app/uploads` for `/app/uploads/2026/12`.
+fn uploads_folder(inside: &str) -> Option<&str> {
+    let is_for_uploads = |folder: &&Path| UPLOADS.iter().any(|name| folder.ends_with(name));
+    Path::new(inside).ancestors().find(is_for_uploads)?.to_str()
 }
 
 /// Opens a folder, and returns a path that stays that folder even if the servo replaces it with a link to the host's files.
@@ -100,12 +112,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn databases_are_found_but_not_in_temporary_folders_or_behind_links() {
+    fn databases_and_uploads_are_found_but_not_in_temporary_folders_or_behind_links() {
         let (layer, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         for file in [
             "app/db/shop.sqlite3",
             "app/db/shop.sqlite3-wal",
             "app/log.txt",
+            "app/static/uploads/2026/a.png",
+            "app/static/uploads/b.png",
             "tmp/x.db",
             "var/cache/y.db",
             "srv/pg/PG_VERSION",
@@ -113,14 +127,15 @@ mod tests {
             fs::create_dir_all(layer.path().join(file).parent().unwrap()).unwrap();
             fs::write(layer.path().join(file), "").unwrap();
         }
+        fs::create_dir(layer.path().join("app/media")).unwrap();
         fs::write(outside.path().join("other.db"), "").unwrap();
         std::os::unix::fs::symlink(outside.path(), layer.path().join("link")).unwrap();
         let at = |folder: &tempfile::TempDir, inside: &str| (folder.path().display().to_string(), inside.to_owned());
         assert_eq!(
-            databases_in(&[at(&layer, ""), at(&outside, "/var/tmp")]),
-            ["/app/db/shop.sqlite3", "/srv/pg/PG_VERSION"]
+            data_in(&[at(&layer, ""), at(&outside, "/var/tmp")]),
+            ["/app/db/shop.sqlite3", "/app/static/uploads", "/srv/pg/PG_VERSION"]
         );
-        assert_eq!(databases_in(&[at(&outside, "/data")]), ["/data/other.db"]);
+        assert_eq!(data_in(&[at(&outside, "/data")]), ["/data/other.db"]);
         assert!(hold(&layer.path().join("link")).is_none());
     }
 

@@ -54,7 +54,7 @@ impl DockerRuntime {
                 continue;
             };
             if let Some(stats) = self.stats(id).await {
-                let (unkept, base_image) = (self.unkept_databases(servo).await, run_images.age_in(&container).await);
+                let (unkept, base_image) = (self.unkept_data(servo).await, run_images.age_in(&container).await);
                 found.push(Used { unkept, base_image, ..of_servo(servo, &stats) });
             }
         }

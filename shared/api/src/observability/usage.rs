@@ -13,7 +13,7 @@ pub struct Usage {
     pub unkept_files: Vec<UnkeptFiles>,
 }
 
-/// Database files that a servo has written outside its volumes, and that are deleted with it.
+/// Databases and uploads that a servo has written outside its volumes, and that are deleted with it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnkeptFiles {
     pub servo: ServoId,
@@ -27,7 +27,7 @@ impl UnkeptFiles {
         let Self { servo, paths, .. } = all.iter().find(|files| files.app == *app)?;
         Some(format!(
             "servo {servo} of {app} has written {} outside any volume, and what it has written there is deleted when it is replaced. To keep \
-             a database, put it in a volume; `pontoon cp` copies files out of a servo that still runs",
+             it, put its folder in a volume; `pontoon cp` copies files out of a servo that still runs",
             paths.join(", ")
         ))
     }
