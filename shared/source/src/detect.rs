@@ -127,15 +127,13 @@ fn with_manifest(
     check_line_ends(files, commands.values().map(String::as_str).chain(build_script).chain(steps.commands))?;
     notes.extend(steps.notes.into_iter().chain(platforms::unread::notes(files, rules.language, is_site)));
     notes.extend(pitfalls::notes(files, &manifest, rules.language, &commands));
-    if history.live_has_web.is_none() {
-        notes.extend(pitfalls::first_deploy::notes(&pitfalls::first_deploy::NewApp {
-            files,
-            manifest: &manifest,
-            history,
-            language: if is_site { "static" } else { rules.language },
-            commands: &commands,
-        }));
-    }
+    notes.extend(pitfalls::first_deploy::notes(&pitfalls::first_deploy::NewApp {
+        files,
+        manifest: &manifest,
+        history,
+        language: if is_site { "static" } else { rules.language },
+        commands: &commands,
+    }));
     notes.sort();
 
     let runtime = if is_site { Language::Static.into() } else { builder.clone() };

@@ -1,4 +1,4 @@
-//! What a new app probably needs, and nothing in its source asks for. These are guesses, so they end once the app has been live.
+//! What a new app probably needs, and nothing in its source asks for. These are guesses, so all but one end once the app has been live.
 
 use pontoon_api::manifest::Manifest;
 use pontoon_model::{ProcessName, Runtime};
@@ -19,12 +19,10 @@ const MIGRATIONS: [(&str, &str, &str); 8] = [
     ("package.json", "prisma/migrations", "npx prisma migrate deploy"),
 ];
 /// In settings and code: where an app writes to its own disk.
-const WRITES: [(&str, &str); 4] = [
-    ("backends.sqlite3", "SQLite"),
-    ("sqlite:///", "SQLite"),
-    ("MEDIA_ROOT", "MEDIA_ROOT"),
-    ("UPLOAD_FOLDER", "UPLOAD_FOLDER"),
-];
+const SQLITE: [&str; 2] = ["backends.sqlite3", "sqlite:///"];
+const UPLOAD_SETTINGS: [&str; 2] = ["MEDIA_ROOT", "UPLOAD_FOLDER"];
+/// They read `DATABASE_URL`, or what is derived from it, without naming it.
+const READERS: [&str; 5] = ["dj_database_url", "env.db", "django_heroku", "django_on_heroku", "PGHOST"];
 
 pub(crate) struct NewApp<'a> {
     pub(crate) files: &'a Inspection,
@@ -39,7 +37,11 @@ pub(crate) fn notes(app: &NewApp<'_>) -> Vec<Note> {
     if app.manifest.service.is_some() || app.files.has_file(Runtime::COMPOSE_DOCKERFILE) {
         return Vec::new();
     }
-    let mut notes = Vec::from_iter(app.example_variables());
+    let mut notes = Vec::from_iter(app.unread_database());
+    if app.history.live_has_web.is_some() {
+        return notes;
+    }
+    notes.extend(app.example_variables());
     if app.language == "dockerfile" && app.commands.get(&ProcessName::web()).is_some_and(String::is_empty) {
         notes.extend(super::dockerfile::guessed_port(app.files, app.manifest));
     }
@@ -83,27 +85,47 @@ impl NewApp<'_> {
         notes
     }
 
-    fn local_files(&self, packages: &Packages) -> Option<Note> {
-        let has_volume = !self.manifest.settings().volumes.is_empty()
+    fn has_volume(&self) -> bool {
+        !self.manifest.settings().volumes.is_empty()
             || ruby::sqlite_folder(self.files).is_some()
-            || (self.language == "dockerfile" && !own_image::volumes(self.files, self.manifest).is_empty());
-        let is_in_code = |(word, what): &(&str, &'static str)| {
-            let is_replaced = *what == "SQLite"
-                && self.has_variable("DATABASE_URL")
-                && ["DATABASE_URL", "dj_database_url", "env.db("].iter().any(|reader| self.mentions_in_code(reader));
-            !is_replaced && self.mentions_in_code(word)
-        };
+            || (self.language == "dockerfile" && !own_image::volumes(self.files, self.manifest).is_empty())
+    }
+
+    /// Such an app goes live, and writes to a file while its database stays empty.
+    fn unread_database(&self) -> Option<Note> {
+        let is_for_database =
+            |name: &&str| ["DATABASE", "DB", "PG", "POSTGRES", "SQL"].iter().any(|start| name.starts_with(start));
+        let variables = self.history.variables.iter().chain(self.manifest.env.keys()).map(String::as_str);
+        let mut readers = variables.filter(is_for_database).chain(READERS);
+        let is_unread = self.has_variable("DATABASE_URL")
+            && !self.has_volume()
+            && SQLITE.iter().any(|word| self.mentions_in_code(word))
+            && !readers.any(|reader| self.mentions_in_code(reader));
+        is_unread.then(|| {
+            Note::warning(
+                "the app uses SQLite and does not seem to read DATABASE_URL, so it may write to a file that is lost at each deploy and \
+                 restart. Set the variables that its own settings read; `pontoon db url` has the values"
+                    .into(),
+            )
+        })
+    }
+
+    fn local_files(&self, packages: &Packages) -> Option<Note> {
+        let has_sqlite = !self.has_variable("DATABASE_URL") && SQLITE.iter().any(|word| self.mentions_in_code(word));
+        let mut evidence = Vec::from_iter(has_sqlite.then_some("SQLite"));
+        evidence.extend(UPLOAD_SETTINGS.into_iter().filter(|word| self.mentions_in_code(word)));
         let has_server =
             SERVERS.iter().any(|server| packages.find(server.3).is_some()) || packages.find(MAPPERS).is_some();
         let is_plain_php = self.language == "php" && !has_server && !self.files.has_file("artisan");
         // Rails says itself whether SQLite is only for development.
         let is_for_development = |name: &str| name == "sqlite3" && self.files.has_file("config/database.yml");
         let package = packages.find(LOCAL_FILES).filter(|name| !is_for_development(name)).or(self.active_storage());
-        let evidence = match WRITES.into_iter().find(is_in_code).map(|(_, what)| what).or(package) {
-            _ if has_volume => return None,
-            Some(what) => format!("the app uses {what}, and so may keep data in files. These are"),
-            None if is_plain_php => "if the app keeps data in files, these are".to_owned(),
-            None => return None,
+        evidence.extend(package.filter(|name| !(has_sqlite && name.contains("sqlite"))));
+        let evidence = match evidence.join(" and ").as_str() {
+            _ if self.has_volume() => return None,
+            "" if is_plain_php => "if the app keeps data in files, these are".to_owned(),
+            "" => return None,
+            what => format!("the app uses {what}, and so may keep data in files. These are"),
         };
         Some(Note::warning(format!(
             "{evidence} lost at each deploy and restart, unless their folder is a volume: add data = {{ path = \"/app/FOLDER\" }} under \

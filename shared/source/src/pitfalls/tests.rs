@@ -126,6 +126,7 @@ fn a_new_app_is_told_which_database_its_packages_are_for() {
             (&[SERVES, ("go.mod", "require github.com/lib/pq v1 // indirect")], ""),
             (&[SERVES, ("Gemfile", "# gem 'redis'\ngem 'mongoid'")], "sets MONGODB_URI"),
             (&[PYTHON, ("requirements.txt", "Flask-SQLAlchemy==3")], "may need a SQL database"),
+            (&[PYTHON, ("app.py", "U = 'sqlite:///a'\nUPLOAD_FOLDER = 'u'")], "uses SQLite and UPLOAD_FOLDER"),
             (&[node, ("pontoon.toml", "[env]\nDATABASE_URL = { required = true }")], ""),
         ],
     );
@@ -161,6 +162,16 @@ fn a_new_app_is_told_of_lost_files_migrations_host_names_and_variables() {
             (&[PYTHON, (".env.example", "# A=1\r\nHOSTS=\r\nKEY = x\r\n")], "not set: KEY."),
         ],
     );
+}
+
+#[test]
+fn a_live_app_is_told_that_it_does_not_read_its_database() {
+    let app =
+        [("manage.py", ""), ("Procfile", "web: serve"), ("settings.py", "E = 'backends.sqlite3'\nenv('DB_NAME')")];
+    let live = |variables| History { live_has_web: Some(true), ..new_app(variables) };
+    check_with(&live(&["DATABASE_URL"]), &[(&app, "does not seem to read DATABASE_URL")]);
+    check_with(&live(&["DATABASE_URL", "DB_NAME"]), &[(&app, "")]);
+    check_with(&live(&[]), &[(&app, "")]);
 }
 
 #[test]
