@@ -143,9 +143,10 @@ fn what_is_left(state: &State, operation: &Operation, step: &Step) -> Option<Str
                 "{app} runs, and the cluster keeps trying to add its replicas; `pontoon db replicas {app} 1` stops that"
             )
         }
-        (_, Step::Link { app: user, .. }) => {
-            format!("{app} is ready; `pontoon db list` shows whether it is attached to {user}")
-        }
+        (_, Step::Link { app: user, .. }) => match state.links_of(user).any(|(_, link)| link.app == *app) {
+            true => format!("{app} is ready, and attached to {user}"),
+            false => format!("{app} is ready, but not attached; `pontoon db attach {app} --app {user}` tries again"),
+        },
         (Kind::RollBackWithData, Step::Volumes { app: service, .. }) => {
             format!(
                 "{app} has its release, and {service} its data; databases before it in `pontoon operation show` have gone back"
