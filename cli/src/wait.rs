@@ -232,11 +232,21 @@ pub(crate) async fn unless_interrupted<T>(
     on_interrupt: &str,
 ) -> anyhow::Result<T> {
     tokio::select! {
-        result = work => result,
+        result = work => result.map_err(|error| with_outcome(error, on_interrupt)),
         signal = tokio::signal::ctrl_c() => match signal {
             Ok(()) => Err(Interrupted(on_interrupt.to_owned()).into()),
             Err(error) => Err(error.into()),
         },
+    }
+}
+
+/// Losing the connection leaves the cluster as Ctrl-C does.
+pub(crate) fn with_outcome(error: anyhow::Error, outcome: &str) -> anyhow::Error {
+    match error.downcast_ref() {
+        Some(ClientError::Unreachable { .. }) if outcome.contains("continues") => {
+            anyhow::anyhow!("{error:#}\n{outcome}")
+        }
+        _ => error,
     }
 }
 
@@ -262,6 +272,13 @@ mod tests {
     use pontoon_model::{CpuMillis, MemoryBytes};
 
     use super::*;
+
+    #[test]
+    fn a_lost_connection_says_what_continues() {
+        let lost = ClientError::Unreachable { urls: "a".into(), reason: "refused".into() };
+        assert!(with_outcome(lost.into(), "the build continues").to_string().ends_with("\nthe build continues"));
+        assert_eq!(with_outcome(anyhow::anyhow!("it failed"), "the build continues").to_string(), "it failed");
+    }
 
     #[test]
     fn each_state_of_a_deployment_is_described() {

@@ -181,7 +181,7 @@ pub async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<AppName>
     // The message after Ctrl-C; it changes once the build has started, which then continues on its own.
     let on_interrupt = RefCell::new("nothing was deployed".to_owned());
     tokio::select! {
-        result = deploy(session, args, &on_interrupt) => result,
+        result = deploy(session, args, &on_interrupt) => result.map_err(|error| wait::with_outcome(error, &on_interrupt.borrow())),
         signal = tokio::signal::ctrl_c() => {
             signal.context("cannot listen for Ctrl-C")?;
             Err(Interrupted(on_interrupt.borrow().clone()).into())
