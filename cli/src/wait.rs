@@ -316,6 +316,7 @@ mod tests {
             protected: false,
             members: None,
             released_at: None,
+            newest: None,
             commit: None,
             name: "queue".parse().unwrap(),
             created_at: 0,

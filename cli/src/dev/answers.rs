@@ -84,6 +84,7 @@ mod tests {
             protected: false,
             members: None,
             released_at: None,
+            newest: None,
             commit: None,
             name: name.parse().unwrap(),
             created_at: 0,

@@ -245,6 +245,7 @@ mod tests {
             protected: false,
             members: None,
             released_at: None,
+            newest: None,
             commit: None,
         }
     }

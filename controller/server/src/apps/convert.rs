@@ -40,6 +40,7 @@ pub(crate) fn app(state: &State, app: &App, waiting: &WaitReasons) -> api::App {
         live: app.live.map(|live| live.release),
         released_at: live.map(|live| live.created_at.0),
         commit: live.and_then(|live| live.settings.commit.clone()),
+        newest: state.releases(&app.name).next_back().map(|release| release.number),
         deployment: app.deployment,
         scale: scale.collect(),
         labels: app.labels.clone(),

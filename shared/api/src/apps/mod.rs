@@ -102,6 +102,9 @@ pub struct App {
     /// What it was built from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<pontoon_model::Commit>,
+    /// The newest release, whether it went live or not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newest: Option<ReleaseNumber>,
     /// The deployment in progress.
     pub deployment: Option<DeploymentId>,
     /// Wanted number and size, by process type.

@@ -95,6 +95,7 @@ fn state(app: &App) -> Markup {
     match (app.live, app.deployment) {
         _ if !app.waiting.is_empty() => badge(Tone::Bad, format!("{ready}; waiting")),
         (_, Some(_)) => badge(Tone::Busy, "deploying"),
+        (None, None) if app.newest.is_some() => badge(Tone::Bad, "did not go live"),
         (None, None) => badge(Tone::Neutral, "not deployed"),
         (Some(_), None) if wanted == 0 => badge(Tone::Neutral, "scaled to zero"),
         (Some(_), None) => badge(Tone::good_if(app.ready >= wanted), ready),
