@@ -25,7 +25,11 @@ async fn ask(api: Api) -> Answer<Markup> {
     let form = form.fields(super::name_fields(&api).await?).fields([copies]);
     let variable =
         Field::text("variable", "Variable for its URL").hint("Empty: DATABASE_URL, REDIS_URL or MONGODB_URI.");
-    let form = form.more((!visit::query().raw("app").is_empty()).then_some(variable)).more([
+    let app = Some(visit::query().raw("app").to_owned()).filter(|app| !app.is_empty());
+    let form = form.content(
+        html! { @if let Some(app) = &app { p { "It is attached to " strong { (app) } ", which restarts." } } },
+    );
+    let form = form.more(app.map(|_| variable)).more([
         Field::text("memory", "Memory").example("512M"),
         Field::text("extensions", "PostgreSQL extensions").example("postgis"),
     ]);
