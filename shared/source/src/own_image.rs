@@ -39,7 +39,12 @@ pub(super) fn working_folder(files: &Inspection, manifest: &Manifest) -> Option<
 
 pub(super) fn volumes(files: &Inspection, manifest: &Manifest) -> Vec<String> {
     let dockerfile = files.text(path_of(files, manifest)).and_then(|text| Dockerfile::parse(text).ok());
-    dockerfile.iter().flat_map(Dockerfile::volumes).map(str::to_owned).collect()
+    dockerfile
+        .iter()
+        .flat_map(Dockerfile::volumes)
+        .filter(|path| !pontoon_model::VolumeSettings::is_temporary(path))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The commands of a Procfile become the arguments of the image's `ENTRYPOINT`, which may start the same server for each of them. That

@@ -5,13 +5,10 @@ use pontoon_model::{App, ImageFacts, Release, ReleaseSettings, VolumeSettings};
 use crate::placement::has_place_for_volumes;
 use crate::state::State;
 
-/// Images declare these as volumes for speed, or because an init system needs it.
-const TEMPORARY: [&str; 8] = ["/dev", "/run", "/sys", "/tmp", "/var/cache", "/var/log", "/var/run", "/var/tmp"];
-
 /// Adds the `VOLUME`s of its image to the data folders of a release.
 pub(crate) fn add_declared(settings: &mut ReleaseSettings, declared: &[String]) {
-    let is_temporary = |path: &str| TEMPORARY.iter().any(|folder| std::path::Path::new(path).starts_with(folder));
-    let lasting = declared.iter().map(|path| path.trim_end_matches('/')).filter(|path| !is_temporary(path));
+    let lasting =
+        declared.iter().map(|path| path.trim_end_matches('/')).filter(|path| !VolumeSettings::is_temporary(path));
     if let Some(folders) = &mut settings.data_folders {
         folders.extend(lasting.map(str::to_owned));
     }

@@ -68,6 +68,12 @@ impl VolumeSettings {
         }
         Ok(())
     }
+
+    /// Whether an image's `VOLUME` is one of those that it declares for speed, or because an init system needs it.
+    pub fn is_temporary(path: &str) -> bool {
+        let folders = ["/dev", "/run", "/sys", "/tmp", "/var/cache", "/var/log", "/var/run", "/var/tmp"];
+        folders.iter().any(|folder| std::path::Path::new(path).starts_with(folder))
+    }
 }
 
 /// A volume that exists.
