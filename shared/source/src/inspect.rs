@@ -236,7 +236,7 @@ fn is_requirements(path: &str) -> bool {
 
 /// Files that are read because they may tell the app's language, its version or how it starts. Of long ones the beginning is
 /// enough.
-const READ: [&str; 49] = [
+const READ: [&str; 50] = [
     ".env.example",
     ".env.sample",
     "config.py",
@@ -247,6 +247,7 @@ const READ: [&str; 49] = [
     "vite.config.ts",
     "astro.config.mjs",
     "astro.config.ts",
+    "config.py",
     "config/environments/production.rb",
     "config/prod.exs",
     "config/runtime.exs",
@@ -306,8 +307,8 @@ fn is_read(path: &str) -> bool {
         // Those of a workspace's members, too.
         || (path.ends_with("/package.json") && path.matches('/').count() < 3 && !path.contains("node_modules/"))
         || ["go.mod", "Cargo.toml"].contains(&path.rsplit('/').next().unwrap_or(path))
-        // Django has them one folder down.
-        || path.split_once('/').is_some_and(|(_, name)| ["wsgi.py", "asgi.py", "settings.py"].contains(&name))
+        // Django and Flask have them one folder down.
+        || path.split_once('/').is_some_and(|(_, name)| ["wsgi.py", "asgi.py", "settings.py", "__init__.py", "config.py"].contains(&name))
         || (path.ends_with(".py") && path.contains("settings/") && path.matches('/').count() < 3)
         || may_be_build_script(path)
 }
