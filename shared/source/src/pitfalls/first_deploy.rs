@@ -1,6 +1,7 @@
 //! What a new app probably needs, and nothing in its source asks for. These are guesses, so all but one end once the app has been live.
 
 use pontoon_api::manifest::Manifest;
+use pontoon_kit::dockerfile::Dockerfile;
 use pontoon_model::{ProcessName, Runtime};
 
 use super::packages::{LOCAL_FILES, MAPPERS, Packages, SERVERS};
@@ -48,7 +49,14 @@ pub(crate) fn notes(app: &NewApp<'_>) -> Vec<Note> {
     if app.language != "static" {
         let packages = Packages::of(app.files);
         notes.extend(app.databases(&packages));
-        let others = [app.local_files(&packages), app.migrations(), app.allowed_hosts(), app.auth_js(&packages)];
+        let others = [
+            app.local_files(&packages),
+            app.migrations(),
+            app.allowed_hosts(),
+            app.auth_js(&packages),
+            app.rails_key(),
+            app.rails_mode(),
+        ];
         notes.extend(others.into_iter().flatten());
     }
     notes
@@ -211,6 +219,44 @@ impl NewApp<'_> {
         packages.find("next-auth").filter(|_| !is_set).map(|_| {
             Note::warning(
                 "next-auth signs nobody in until NEXTAUTH_URL is the app's URL; set that with `pontoon env set`".into(),
+            )
+        })
+    }
+
+    fn is_rails(&self) -> bool {
+        self.files.has_file("config/environments/production.rb")
+    }
+
+    fn is_set_in_image(&self, text: &str) -> bool {
+        let dockerfile =
+            self.files.text(own_image::path_of(self.files, self.manifest)).filter(|_| self.language == "dockerfile");
+        // What a RUN line sets holds only for that line.
+        let lines = dockerfile.and_then(|text| Dockerfile::parse(text).ok());
+        lines
+            .is_some_and(|lines| ["ENV", "CMD"].iter().flat_map(|name| lines.all(name)).any(|line| line.contains(text)))
+    }
+
+    fn rails_key(&self) -> Option<Note> {
+        let is_set = ["RAILS_MASTER_KEY", "SECRET_KEY_BASE"]
+            .iter()
+            .any(|name| self.has_variable(name) || self.is_set_in_image(name));
+        (self.is_rails() && !is_set && !self.files.has_file("config/master.key")).then(|| {
+            Note::warning(
+                "Rails does not start without its secret. With `pontoon env set`, set RAILS_MASTER_KEY to the content of config/master.key, \
+                 or SECRET_KEY_BASE to a long random text"
+                    .into(),
+            )
+        })
+    }
+
+    fn rails_mode(&self) -> Option<Note> {
+        let is_set =
+            self.has_variable("RAILS_ENV") || self.is_set_in_image("RAILS_ENV") || self.is_set_in_image("production");
+        (self.is_rails() && self.language == "dockerfile" && !is_set).then(|| {
+            Note::warning(
+                "unless the base image sets RAILS_ENV, Rails runs in development mode and refuses its host name; `pontoon env set \
+                 RAILS_ENV=production` changes that"
+                    .into(),
             )
         })
     }

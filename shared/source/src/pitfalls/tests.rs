@@ -167,6 +167,19 @@ fn a_new_app_is_told_of_lost_files_migrations_host_names_and_variables() {
 }
 
 #[test]
+fn rails_in_an_image_is_told_of_its_secret_and_its_mode() {
+    let rails = |dockerfile| [("config/environments/production.rb", ""), ("Dockerfile", dockerfile)];
+    check_with(
+        &new_app(&[]),
+        &[
+            (&rails("FROM a\nENV RAILS_ENV=production\nRUN SECRET_KEY_BASE=1 rake"), "without its secret"),
+            (&rails("FROM a\nENV SECRET_KEY_BASE=1"), "development mode"),
+        ],
+    );
+    check_with(&new_app(&["RAILS_MASTER_KEY", "RAILS_ENV"]), &[(&rails("FROM a"), "")]);
+}
+
+#[test]
 fn a_live_app_is_told_that_it_does_not_read_its_database() {
     let app =
         [("manage.py", ""), ("Procfile", "web: serve"), ("settings.py", "E = 'backends.sqlite3'\nenv('DB_NAME')")];
@@ -203,7 +216,7 @@ fn frameworks_that_store_uploads_or_need_their_address_are_named() {
     let storage = ("config/environments/production.rb", "config.active_storage.service = :local");
     let auth = ("package.json", r#"{"dependencies": {"next-auth": "5"}}"#);
     check_with(
-        &new_app(&["DATABASE_URL"]),
+        &new_app(&["DATABASE_URL", "RAILS_ENV", "RAILS_MASTER_KEY"]),
         &[
             (&[SERVES, storage, ("db/migrate/1_create_active_storage_tables.rb", "")], "uses Active Storage"),
             (&[SERVES, storage], ""),
