@@ -155,15 +155,16 @@ impl NewApp<'_> {
 
     fn migrations(&self) -> Option<Note> {
         let has = |path: &str| self.files.has_file(path) || self.files.has_folder(path);
-        let (.., command) =
-            MIGRATIONS.into_iter().find(|(framework, migrations, _)| has(framework) && has(migrations))?;
+        let scripts = crate::node::scripts(self.files);
+        let known = MIGRATIONS.into_iter().find(|(framework, migrations, _)| has(framework) && has(migrations));
+        let script = ["db:migrate", "migrate"].into_iter().find(|name| scripts.contains_key(*name));
+        let command = known.map(|(.., command)| command.to_owned()).or(script.map(|name| format!("npm run {name}")))?;
         let migrates = |text: &str| {
             ["migrat", "db:prepare", "db upgrade", "alembic", "db push"].iter().any(|word| text.contains(word))
         };
         let is_started = |path: &str| self.commands.values().any(|line| line.contains(path));
         let in_scripts = self.files.texts().any(|(path, text)| is_started(path) && migrates(text));
-        let in_start =
-            crate::node::scripts(self.files).iter().any(|(name, line)| name.ends_with("start") && migrates(line));
+        let in_start = scripts.iter().any(|(name, line)| name.ends_with("start") && migrates(line));
         // A script in an image may do it.
         let dockerfile = self.files.text(own_image::path_of(self.files, self.manifest));
         let in_image =

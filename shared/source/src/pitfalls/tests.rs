@@ -129,6 +129,7 @@ fn a_new_app_is_told_which_database_its_packages_are_for() {
             (&[PYTHON, ("app.py", "U = 'sqlite:///a'\nUPLOAD_FOLDER = 'u'")], "uses SQLite and UPLOAD_FOLDER"),
             (&[("Dockerfile", "FROM a\nVOLUME /tmp"), ("Gemfile", "gem 'sqlite3'")], "may keep data in files"),
             (&[PYTHON, ("site/__init__.py", "U = 'sqlite:///a'")], "uses SQLite"),
+            (&[("package.json", r#"{"scripts": {"start": "x", "db:migrate": "y"}}"#)], "release: npm run db:migrate"),
             (&[node, ("pontoon.toml", "[env]\nDATABASE_URL = { required = true }")], ""),
         ],
     );
