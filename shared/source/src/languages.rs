@@ -219,11 +219,16 @@ fn unknown(files: &Inspection) -> SourceError {
                 .into(),
         );
     }
+    let is_manifest = |name: &str| name == "Dockerfile" || ALL.iter().any(|rules| rules.manifests.contains(&name));
+    let below = files.paths().filter_map(|path| path.split_once('/')).find(|(_, name)| is_manifest(name));
+    let below = below.map_or(String::new(), |(folder, name)| {
+        format!(". The folder {folder} has a {name}; if the app is there, deploy that folder")
+    });
     let names = |rules: &Rules| [rules.manifests, rules.files].concat().join(", ");
     let looked_for: Vec<String> = ALL.iter().map(|rules| format!("{} ({})", names(rules), rules.language)).collect();
     SourceError::Bad(format!(
         "cannot detect this app's language. Looked in the source's top folder for {}, a Dockerfile, and a Procfile. \
-         Add one of these, or set [build] runtime in pontoon.toml",
+         Add one of these, or set [build] runtime in pontoon.toml{below}",
         looked_for.join("; ")
     ))
 }

@@ -181,6 +181,13 @@ fn rails_in_an_image_is_told_of_its_secret_and_its_mode() {
 }
 
 #[test]
+fn an_app_one_folder_down_is_named() {
+    let error =
+        detect(&Inspection::from_files(&[("README.md", ""), ("shop/pom.xml", "")]), &History::default()).unwrap_err();
+    assert!(error.to_string().contains("The folder shop has a pom.xml"), "{error}");
+}
+
+#[test]
 fn a_live_app_is_told_that_it_does_not_read_its_database() {
     let app =
         [("manage.py", ""), ("Procfile", "web: serve"), ("settings.py", "E = 'backends.sqlite3'\nenv('DB_NAME')")];
