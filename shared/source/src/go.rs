@@ -23,6 +23,9 @@ fn version(files: &Inspection) -> Option<Wanted> {
 }
 
 fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
+    if !files.paths().any(|path| RULES.manifests.contains(&path.rsplit('/').next().unwrap_or(path))) {
+        return Err(SourceError::Bad("a Go app needs a go.mod; `go mod init NAME` and `go mod tidy` write it".into()));
+    }
     let programs = programs(files);
     // A program in the top folder has this name, too.
     let module = files.has_file("go.mod").then(|| name_of(files, ""));
@@ -194,7 +197,8 @@ mod tests {
 
     #[test]
     fn what_cannot_be_started_or_built_is_refused() {
-        let cases: [(Files, &[&str]); 3] = [
+        let cases: [(Files, &[&str]); 4] = [
+            (&[("pontoon.toml", "[build]\nruntime = \"go\""), ("x.go", MAIN)], &["go mod init"]),
             (&[("go.mod", "module x"), ("cmd/a/a.go", MAIN), ("cmd/b/b.go", MAIN)], &["several", "a, b", "\"bin/a\""]),
             (&[("go.mod", "module x"), ("x.go", "package x")], &["only a library"]),
             (&[("go.mod", "module x\ngo 2.1"), ("x.go", MAIN)], &["go.mod asks for go 2.1", "go-1.24"]),
