@@ -1,10 +1,13 @@
 #!/bin/sh
 # Installs Pontoon on this machine. Run it as root; `pontoon setup` then creates a cluster or joins one.
 #
-# usage: install.sh URL [SHA256]    from a release: a folder with the files that `make package` writes. The download is checked
-#                                   against the release's SHA256SUMS, and that file against SHA256, which an http:// URL needs
+# usage: install.sh [URL [SHA256]]  from a release: a folder with the files that `make release` writes. The download is checked
+#                                   against its SHA256SUMS, and that file against SHA256, or else against its signature
 #        install.sh -               the Debian package on standard input
 #        install.sh --docker        only Docker, from the distribution's packages
+#
+# The copy in a release sets PONTOON_RELEASE_URL, PONTOON_RELEASE_KEY (minisign's public key) and PONTOON_RELEASE_VERSION (the oldest
+# that it installs). Without a key no signature is checked, and an http:// URL needs SHA256.
 set -eu
 
 die() {
@@ -69,9 +72,48 @@ verify() { # NAME SHA256
     [ "$actual" = "$2" ] || die "$url/$1 has the SHA-256 $actual instead of $2: it is damaged or was changed. Pontoon was not installed"
 }
 
+need() { # COMMAND
+    has "$1" && return
+    has apt-get || die "$1 is missing: install it, then run this again"
+    update_lists
+    apt_install "$1" ca-certificates
+}
+
+# A machine keeps trusting the key that it was installed with, whatever a later copy of this script says.
+trusted_key() {
+    for file in /usr/share/pontoon/release.pub /usr/local/share/pontoon/release.pub; do
+        if [ -s $file ]; then tail -n 1 $file && return; fi
+    done
+    echo "${PONTOON_RELEASE_KEY:-}"
+}
+
+# With OpenSSL 3, since Ubuntu 22.04 has no minisign. The formats are at https://jedisct1.github.io/minisign/: after ten bytes that
+# name the algorithm and the key comes the Ed25519 key, or the signature of the file's BLAKE2b-512.
+verify_signature() { # KEY
+    need openssl
+    download SHA256SUMS.minisig
+    # The beginning is that of every Ed25519 key in PEM.
+    printf -- '-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEA%s\n-----END PUBLIC KEY-----\n' \
+        "$(echo "$1" | base64 -d | tail -c +11 | base64)" >"$work/key.pem"
+    sed -n 2p "$work/SHA256SUMS.minisig" | base64 -d --ignore-garbage 2>/dev/null | tail -c +11 >"$work/signature"
+    openssl dgst -blake2b512 -binary -out "$work/hash" "$work/SHA256SUMS"
+    logged openssl pkeyutl -verify -pubin -inkey "$work/key.pem" -rawin -in "$work/hash" -sigfile "$work/signature" ||
+        die "$url/SHA256SUMS is not signed with the key $1: it was changed, or somebody else has published it. Pontoon was not installed"
+}
+
+# An old release has a good signature, too.
+refuse_older() { # NAME
+    offered=$(expr "$1" : 'pontoon[-_]\([0-9.]*\)')
+    installed=$(pontoon --version 2>/dev/null | cut -d' ' -f2)
+    newest=$(printf '%s\n' "$offered" "$installed" "${PONTOON_RELEASE_VERSION:-}" | sort -V | tail -n 1)
+    [ "$offered" = "$newest" ] ||
+        die "$url offers Pontoon $offered, which is older than $newest; nothing was installed. If you want it, add the SHA-256 of its SHA256SUMS"
+}
+
 install_release() { # URL SHA256
     url=${1%/}
-    [ -n "$2" ] || [ "${url%%:*}" = https ] ||
+    key=$(trusted_key)
+    [ -n "$2$key" ] || [ "${url%%:*}" = https ] ||
         die "a download over http:// could be changed in transit: use https://, or add the SHA-256 of the release's SHA256SUMS"
     if has dpkg; then architecture=$(dpkg --print-architecture); else architecture=$(uname -m); fi
     case $architecture in
@@ -79,25 +121,23 @@ install_release() { # URL SHA256
     arm64 | aarch64) architecture=arm64 ;;
     *) die "Pontoon runs on amd64 and arm64, and this system is $architecture" ;;
     esac
-    if ! has curl; then
-        has apt-get || die "curl is missing: install it, then run this again"
-        update_lists
-        apt_install curl ca-certificates
-    fi
+    need curl
 
     download SHA256SUMS
-    [ -z "$2" ] || verify SHA256SUMS "$2"
+    if [ -n "$2" ]; then verify SHA256SUMS "$2"; elif [ -n "$key" ]; then verify_signature "$key"; fi
     if has apt-get; then pattern="_$architecture\\.deb"; else pattern="-linux-$architecture\\.tar\\.gz"; fi
     line=$(grep -E "^[0-9a-f]{64}  pontoon[-_][0-9A-Za-z.+~-]+$pattern\$" "$work/SHA256SUMS" || true)
     [ "$(echo "$line" | wc -w)" = 2 ] || die "$url/SHA256SUMS does not list exactly one package for $architecture; check the URL"
     name=${line##* }
+    [ -n "$2" ] || [ -z "$key" ] || refuse_older "$name"
     download "$name"
     verify "$name" "${line%% *}"
     if has apt-get; then install_package "$work/$name"; else install_archive "$work/$name"; fi
 }
 
 main() {
-    case ${1:-} in
+    [ $# -gt 0 ] || set -- "${PONTOON_RELEASE_URL:-}"
+    case $1 in
     - | --docker | http://?* | https://?*) ;;
     *) echo "usage: install.sh URL [SHA256]" >&2 && exit 2 ;;
     esac
