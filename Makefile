@@ -1,9 +1,10 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo program test-binaries test-images test next-level released test-slow test-ansible test-install test-arm64 test-compose torture verify sim fuzz setup images build dist package check lint rustdoc fix bench soak
+.PHONY: help demo program test-binaries test-images test next-level released test-slow test-ansible test-install test-arm64 test-compose torture verify sim fuzz setup images build dist package release publish ci advisories check lint rustdoc fix bench soak
 
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
 target := $(or $(CARGO_TARGET_DIR),target)
+version = $(shell sed -n 's/^version = "\(.*\)"$$/\1/p' Cargo.toml | head -n 1)
 # One more than the cores, as many tests wait for containers, elections and timeouts.
 test_threads := $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 
@@ -102,6 +103,20 @@ dist: ## the small binary for packages, target/dist/pontoon: takes longer
 package: ## Debian packages and archives for amd64 and arm64, into target/package
 	@hack/setup.sh
 	packaging/build.sh
+
+release: ## a signed release, into target/publish: PONTOON_RELEASE_URL=… MINISIGN_KEY=FILE APT_KEY=FILE
+	packaging/release.sh $(target)/publish
+
+publish: ## upload that as a draft to GitHub, for the tag of this commit
+	@test "$$(git describe --tags --exact-match)" = "v$(version)" || { echo "this commit needs the tag v$(version)" >&2; exit 1; }
+	gh release create v$(version) --draft --verify-tag --notes "See CHANGELOG.md." $(target)/publish/*
+
+ci: ## what CI runs; needs root
+	.ci/run
+
+advisories: ## known flaws of dependencies; fails if their database cannot be reached
+	@hack/setup.sh --checks
+	$(CARGO) deny --locked check advisories
 
 check: lint rustdoc ## lint and rustdoc; changes no file of the repository
 

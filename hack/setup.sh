@@ -2,7 +2,7 @@
 # Puts in place what `make demo`, `make test` and `make check` need on a Debian with Rust and Docker. Installs only what is missing,
 # says what it does, starts nothing.
 #
-# usage: hack/setup.sh [--tests] [--checks]     each option adds what only the tests, or only the checks, need
+# usage: hack/setup.sh [--tests] [--checks] [--release]     each option adds what only the tests, the checks or a release need
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -33,6 +33,13 @@ readonly -a packages_of_checks=(
     "git git"
     "shellcheck shellcheck"
     "python3-venv -module=ensurepip" # for ansible-core and ruff
+)
+
+# What only `make release` needs.
+readonly -a packages_of_releases=(
+    "apt-utils apt-ftparchive"
+    "gnupg gpg"
+    "minisign minisign"
 )
 
 # Where `cargo install` puts programs.
@@ -131,7 +138,8 @@ main() {
         case $argument in
             --tests) tests=true wanted+=("${packages_of_tests[@]}") ;;
             --checks) checks=true wanted+=("${packages_of_checks[@]}") ;;
-            *) die "unknown argument: $argument (usage: hack/setup.sh [--tests] [--checks])" ;;
+            --release) wanted+=("${packages_of_releases[@]}") ;;
+            *) die "unknown argument: $argument (usage: hack/setup.sh [--tests] [--checks] [--release])" ;;
         esac
     done
     # CI runs this in the background; a step that needs the result runs it again and waits here.

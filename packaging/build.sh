@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Writes a Debian package and an archive for each architecture into target/package, with SHA256SUMS and install.sh: that folder is a
-# release. On Debian it installs what compiling for another architecture needs; elsewhere it says what is missing.
+# Writes a Debian package and an archive for each architecture into target/package, with SHA256SUMS and install.sh; release.sh
+# signs them. On Debian it installs what compiling for another architecture needs; elsewhere it says what is missing.
 #
 # usage: packaging/build.sh [ARCHITECTURE]...     amd64 and arm64, unless some are named
 #
@@ -147,6 +147,8 @@ main() {
     # For the whole workspace, as everything that tests use: so it is compiled once.
     cargo build --quiet --locked --workspace --example package-files
     "${CARGO_TARGET_DIR:-target}/debug/examples/package-files" "$work/share"
+    [ -z "${PONTOON_RELEASE_KEY:-}" ] ||
+        printf 'untrusted comment: signs the releases of Pontoon\n%s\n' "$PONTOON_RELEASE_KEY" | install -D -m 0644 /dev/stdin "$work/share/pontoon/release.pub"
     for architecture in "${architectures[@]}"; do
         if [ -n "${PONTOON_BIN:-}" ]; then binary=$PONTOON_BIN; else compile "$architecture"; fi
         make_deb "$architecture"
