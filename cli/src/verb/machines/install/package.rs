@@ -11,15 +11,16 @@ use pontoon_model::InstallKind;
 use super::preflight::{Facts, Flag};
 use crate::client::tls::parse_fingerprint;
 use crate::error::Usage;
+use crate::verb::machines::publisher;
 use crate::verb::machines::upgrade::files;
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct PackageArgs {
-    /// A Debian package, a folder with one for each architecture, or the URL of a release [default: the machine has
-    /// Pontoon already]
+    /// A Debian package, a folder with one for each architecture, or the URL of a release [default: what the
+    /// machine has, or else this client's release]
     #[arg(long, value_name = "FILE|DIR|URL", env = "PONTOON_PACKAGE")]
     package: Option<String>,
-    /// SHA-256 of the release's file SHA256SUMS; required for an http:// URL
+    /// SHA-256 of the release's file SHA256SUMS, to trust it without a signature
     #[arg(long, value_name = "SHA256", requires = "package", value_parser = parse_checksum)]
     sha256: Option<Digest>,
 }
@@ -32,7 +33,7 @@ pub(super) enum Package {
     /// Uploaded from here.
     File(PathBuf),
     /// Downloaded by the machine.
-    Release { url: String, sha256: Option<Digest> },
+    Release { url: String, sha256: Option<Digest>, key: Option<String> },
 }
 
 impl PackageArgs {
@@ -46,7 +47,7 @@ impl PackageArgs {
             );
             return Ok(None);
         }
-        let Some(source) = &self.package else {
+        let Some(source) = self.package.clone().or(publisher::url().filter(|_| !is_installed)) else {
             let missing = format!(
                 "{machine} does not have this version of Pontoon: add --package with a Debian package, a folder of packages \
                  (`make package` writes target/package), or the URL of a release"
@@ -55,8 +56,9 @@ impl PackageArgs {
         };
         if source.starts_with("https://") || source.starts_with("http://") {
             let unverified = "a download over http:// could be changed in transit: use https://, or add --sha256";
-            ensure!(source.starts_with("https://") || self.sha256.is_some(), Usage(unverified.into()));
-            return Ok(Some(Package::Release { url: source.clone(), sha256: self.sha256 }));
+            let key = publisher::key();
+            ensure!(source.starts_with("https://") || self.sha256.is_some() || key.is_some(), Usage(unverified.into()));
+            return Ok(Some(Package::Release { url: source, sha256: self.sha256, key }));
         }
         ensure!(self.sha256.is_none(), Usage("--sha256 is only for the URL of a release; leave it out".into()));
         ensure!(
@@ -64,7 +66,7 @@ impl PackageArgs {
             "{machine} has no apt to install a Debian package with: give the URL of a release, or install the archive there and \
              leave out --package"
         );
-        find(Path::new(source), facts.architecture()).map(|path| Some(Package::File(path)))
+        find(Path::new(&source), facts.architecture()).map(|path| Some(Package::File(path)))
     }
 }
 

@@ -73,9 +73,12 @@ impl Remote {
             progress.now(&format!("installing Pontoon for {} on {name}", self.facts.architecture()));
             let installed = match package {
                 Package::File(path) => self.script(INSTALL, &["-"], Input::File(path)).await,
-                Package::Release { url, sha256 } => {
+                Package::Release { url, sha256, key } => {
                     let sha256 = sha256.map(|sha256| sha256.to_string()).unwrap_or_default();
-                    self.script(INSTALL, &[url, &sha256], Input::None).await
+                    let key = pontoon_kit::shell::line(&[key.clone().unwrap_or_default()]);
+                    let version = env!("CARGO_PKG_VERSION");
+                    let script = format!("PONTOON_RELEASE_KEY={key}\nPONTOON_RELEASE_VERSION={version}\n{INSTALL}");
+                    self.script(&script, &[url, &sha256], Input::None).await
                 }
             };
             installed.with_context(|| format!("cannot install Pontoon on {name}, so it got no role: {CONTINUES}"))?;
