@@ -16,6 +16,8 @@ use crate::rest::extract::{Json, Snapshot};
 
 /// Smallest number of voters for an upgrade without interruption: while one restarts, a majority must remain.
 const MIN_VOTERS: usize = 3;
+/// Of the Debian package and of the archive. install.sh reads them, too.
+const RELEASE_KEY_FILES: [&str; 2] = ["/usr/share/pontoon/release.pub", "/usr/local/share/pontoon/release.pub"];
 
 type Versions = BTreeMap<(MachineRole, String), Option<String>>;
 
@@ -24,7 +26,12 @@ pub(crate) async fn check(Context(api): Context<Api>, Snapshot(state): Snapshot)
     let (rows, connected) = tokio::join!(controllers::rows(&api, &state), connected_all(api.consensus.id(), &others));
     let machines = connected.into_iter().chain([api.connected.list()]).flat_map(|reply| reply.machines);
     let connected: Versions = machines.map(|machine| ((machine.role, machine.name), machine.version)).collect_map();
-    Json(upgrade(&state, rows, &connected))
+    Json(Upgrade { release_key: release_key(), ..upgrade(&state, rows, &connected) })
+}
+
+fn release_key() -> Option<String> {
+    let file = RELEASE_KEY_FILES.iter().find_map(|path| std::fs::read_to_string(path).ok())?;
+    file.lines().last().map(str::to_owned)
 }
 
 fn upgrade(state: &State, controllers: Vec<Controller>, connected: &Versions) -> Upgrade {
@@ -55,6 +62,7 @@ fn upgrade(state: &State, controllers: Vec<Controller>, connected: &Versions) ->
         obstacles: obstacles(state, &controllers),
         warnings: warnings(state, &controllers),
         running,
+        release_key: None,
     }
 }
 

@@ -91,6 +91,9 @@ pub struct Upgrade {
     pub obstacles: Vec<String>,
     /// Problems that do not prevent an upgrade, one sentence each.
     pub warnings: Vec<String>,
+    /// The minisign key of the release that this controller was installed from, if it was signed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release_key: Option<String>,
 }
 
 /// A machine of the cluster and its version of Pontoon.

@@ -89,6 +89,7 @@ mod tests {
             ],
             obstacles: vec!["controller east does not answer".into()],
             warnings: vec!["the feature level is 3".into()],
+            release_key: None,
         }
     }
 

@@ -9,6 +9,7 @@ use pontoon_api::{Host, RunningVersion, Upgrade, call};
 use pontoon_model::{HostName, InstallKind, Installation};
 use tokio::time::{Instant, sleep};
 
+use super::download::Offer;
 use super::files::{self, Release};
 use super::{UpgradeArgs, through_agent};
 use crate::client::Client;
@@ -25,14 +26,14 @@ pub(super) const POLL: Duration = Duration::from_secs(1);
 /// A role and its name, for example a controller `north`.
 type NamedRole = (Role, String);
 
-struct Machine<'a> {
+struct Machine {
     /// The name of its first role.
     name: String,
     way: Way,
     roles: Vec<NamedRole>,
     installed: Installation,
     /// What it gets; `None` for its previous version.
-    release: Option<&'a Release>,
+    release: Option<Release>,
 }
 
 /// How a machine is reached.
@@ -46,12 +47,26 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
     let client = &session.client;
     let releases = args.files.iter().map(|path| files::open(path)).collect::<anyhow::Result<Vec<_>>>()?;
     let before = client.send(call::check_upgrade()).await?;
+    let offer = match releases.is_empty() && !args.back {
+        true => Some(Offer::open(args.from.clone(), &before).await?),
+        false => None,
+    };
+    if let Some(offer) = offer.as_ref().filter(|offer| offer.runs_everywhere(&before)) {
+        let done = format!("all machines already run {}, the newest version", offer.version);
+        return Ok(output::print(session.format, &[""; 0], |_| done.clone())?);
+    }
     if !(before.obstacles.is_empty() || args.force) {
         let found = before.obstacles.join("\nblocker: ");
         bail!("nothing was changed.\nblocker: {found}\nadd --force to upgrade anyway");
     }
     let hosts = client.send(call::list_hosts()).await?;
-    let machines = survey(client, &args.ssh, &hosts, in_order(client, &before).await?, &releases).await?;
+    let mut machines = survey(client, &args.ssh, &hosts, in_order(client, &before).await?).await?;
+    for Machine { name, installed, release, .. } in machines.iter_mut().filter(|_| !args.back) {
+        *release = Some(match &offer {
+            Some(offer) => offer.download(installed).await.context("nothing was changed")?,
+            None => choose(&releases, name, &installed.architecture, installed.kind)?.clone(),
+        });
+    }
     for warning in &before.warnings {
         output::note(&format!("warning: {warning}"));
     }
@@ -86,14 +101,8 @@ async fn in_order(client: &Client, now: &Upgrade) -> anyhow::Result<Vec<NamedRol
 }
 
 /// Looks at every machine before anything is changed.
-async fn survey<'a>(
-    client: &Client,
-    ssh: &Ssh,
-    hosts: &[Host],
-    roles: Vec<NamedRole>,
-    releases: &'a [Release],
-) -> anyhow::Result<Vec<Machine<'a>>> {
-    let mut machines: Vec<Machine<'_>> = Vec::new();
+async fn survey(client: &Client, ssh: &Ssh, hosts: &[Host], roles: Vec<NamedRole>) -> anyhow::Result<Vec<Machine>> {
+    let mut machines: Vec<Machine> = Vec::new();
     for role in roles {
         let name = role.1.clone();
         // SSH may take long to fail again.
@@ -106,9 +115,7 @@ async fn survey<'a>(
             known.roles.push(role);
             continue;
         }
-        let chosen = || choose(releases, &name, &installed.architecture, installed.kind);
-        let release = if releases.is_empty() { None } else { Some(chosen()?) };
-        machines.push(Machine { name, way, roles: vec![role], installed, release });
+        machines.push(Machine { name, way, roles: vec![role], installed, release: None });
     }
     Ok(machines)
 }
@@ -155,25 +162,22 @@ fn choose<'a>(
 }
 
 /// Returns the machine's new version.
-async fn upgrade(
-    client: &Client,
-    args: &UpgradeArgs,
-    before: &Upgrade,
-    machine: &Machine<'_>,
-) -> anyhow::Result<String> {
+async fn upgrade(client: &Client, args: &UpgradeArgs, before: &Upgrade, machine: &Machine) -> anyhow::Result<String> {
     let host = match &machine.way {
         Way::Ssh(address) => return over_ssh(client, args, before, machine, address).await,
         Way::Agent(host) => host,
     };
-    through_agent::upgrade(client, host, machine.release, args.timeout, &|now| missing(before, now, &machine.roles))
-        .await
+    through_agent::upgrade(client, host, machine.release.as_ref(), args.timeout, &|now| {
+        missing(before, now, &machine.roles)
+    })
+    .await
 }
 
 async fn over_ssh(
     client: &Client,
     args: &UpgradeArgs,
     before: &Upgrade,
-    machine: &Machine<'_>,
+    machine: &Machine,
     address: &Destination,
 ) -> anyhow::Result<String> {
     let Machine { name, installed: Installation { program, .. }, release, .. } = machine;
@@ -208,7 +212,7 @@ async fn restart(
     client: &Client,
     args: &UpgradeArgs,
     before: &Upgrade,
-    machine: &Machine<'_>,
+    machine: &Machine,
     address: &Destination,
 ) -> anyhow::Result<()> {
     let (name, until) = (&machine.name, Instant::now() + args.timeout);
@@ -253,6 +257,7 @@ mod tests {
             running: vec![running("controller", "north", true), running("agent", "north", connected)],
             obstacles: obstacles.iter().map(|&text| text.to_owned()).collect(),
             warnings: Vec::new(),
+            release_key: None,
         };
         let roles =
             [("controller", "north"), ("agent", "north")].map(|(role, name)| (Role::from(role), name.to_owned()));

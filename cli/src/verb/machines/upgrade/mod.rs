@@ -2,6 +2,7 @@
 //! whether that could be done.
 
 mod check;
+mod download;
 pub(super) mod files;
 mod machines;
 mod through_agent;
@@ -19,8 +20,12 @@ use crate::session::Session;
 #[derive(Debug, Args)]
 pub struct UpgradeArgs {
     /// The new version: the Debian package, or `bin/pontoon` from the archive; one file for each architecture
-    #[arg(required_unless_present_any = ["check", "back"], value_name = "FILE")]
+    /// [default: download it]
+    #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
+    /// Download the new version from this release [default: this client's]
+    #[arg(long, value_name = "URL", conflicts_with_all = ["files", "check", "back"])]
+    from: Option<String>,
     /// Only check, and change nothing; exit code 1 if something prevents the upgrade
     #[arg(long, conflicts_with_all = ["files", "back", "force"])]
     check: bool,
