@@ -67,7 +67,7 @@ client_alone() {
 }
 
 package() {
-    cargo build --locked --workspace --bin pontoon --example package-files && packaging/test.sh
+    cargo build --locked --workspace --bin pontoon --example package-files && packaging/test.sh && packaging/test-release.sh
 }
 
 # Without a language, those that new apps get most often.
