@@ -120,7 +120,7 @@ advisories: ## known flaws of dependencies; fails if their database cannot be re
 
 check: lint rustdoc ## lint and rustdoc; changes no file of the repository
 
-lint: ## formatting, clippy, shellcheck, ruff, dependencies, budgets, ansible
+lint: ## formatting, clippy, shellcheck, ruff, actionlint, dependencies, budgets, ansible
 	@hack/setup.sh --checks
 	$(CARGO) fmt --all --check
 	hack/check-scripts.sh

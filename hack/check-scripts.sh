@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs shellcheck on every shell script and ruff on every Python file, also those that are not committed yet. Files are
-# recognized by their extension or their first line; those in hack/unchecked-scripts.txt are left out.
+# recognized by their extension or their first line; those in hack/unchecked-scripts.txt are left out. actionlint checks the workflows.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # Pinned, since new versions bring new rules.
@@ -24,5 +24,10 @@ done <<<"$files"
 status=0
 shellcheck --external-sources "${shell[@]}" || status=1
 "$ruff" check --quiet --no-cache "${python[@]}" || status=1
+if command -v actionlint >/dev/null; then
+    actionlint .github/workflows/*.yml || status=1
+else
+    echo "SKIPPED actionlint: it is not installed"
+fi
 [ $status != 0 ] || echo "scripts: ${#shell[@]} shell and ${#python[@]} Python files pass"
 exit $status

@@ -123,6 +123,7 @@ set_up_tests() {
 
 set_up_checks() {
     install_cargo_tool cargo-deny
+    is_there actionlint || install_from_conda_forge actionlint || say "there is no actionlint: the workflows are not checked"
     hack/ansible.sh >/dev/null
 }
 
