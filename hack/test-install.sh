@@ -184,8 +184,8 @@ served_app() {
     for name in a b c; do until_true "$name serves the app" serves "$name" "${ip[a]//./-}.sslip.io"; done
     refused "an IP address has no names below it" pontoon domain base "${ip[a]}"
     must pontoon domain base apps.test
-    said "balancer c cannot be dialled"
-    if grep -F "$home." "$log"; then fail "a DNS record with the private address of the home"; fi
+    said "${ip[b]}"
+    if grep -F -e "$home." -e "${ip[c]}" "$log"; then fail "a DNS record with an address of the home"; fi
     until_true "the app is served below the new base domain" serves b apps.test
     say "every site serves an app, also below a new base domain"
 
@@ -324,7 +324,7 @@ ipv6_only() {
     said "APP.fd81-0-0-0-0-0-0-14.sslip.io"
     must pontoon machine add "op@[${ip6[b]}]:2222" --site east
     must pontoon domain base apps.test
-    said "AAAA ${ip6[b]}"
+    said "AAAA   ${ip6[b]}"
     must pontoon deploy /srv/procfile-hello
     # So one of the balancers has to go to the other site.
     must pontoon scale 1 --app procfile-hello
