@@ -1,4 +1,4 @@
-//! Puts the [walls](crate::host::walls) around Docker's networks, before a container starts in one.
+//! Puts the [walls] around Docker's networks, before a container starts in one.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -123,7 +123,7 @@ impl Rescuer {
         }
     }
 
-    /// Like [`super::restore`]. Unless it is a rehearsal, the former cluster is fenced off first, and stays so only if this succeeds.
+    /// Like [`super::restore()`]. Unless it is a rehearsal, the former cluster is fenced off first, and stays so only if this succeeds.
     pub fn restore(&self, place: &Place<'_>, finish: &dyn Fn(&Path) -> Result<(), String>) -> Result<(), RescueError> {
         if self.request.is_rehearsal {
             return self.restore_state(place, finish);
