@@ -241,7 +241,7 @@ impl Upgrading {
         ensure!(older.iter().all(|at| held.contains(&name(*at))) && !held.contains(&name(newer)), "{said}");
         ensure!(said.contains("after that no controller can be downgraded"), "{said}");
         let refused = self.cluster.run(&["upgrade", "--finalize"])?;
-        ensure!(refused.code != 0 || refused.stdout.contains("is already"), "{refused:?}");
+        ensure!(refused.code == 1 && refused.stderr.contains(&format!("level stays {LEVEL}")), "{refused:?}");
         Ok(())
     }
 
