@@ -88,7 +88,8 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
     drop(progress);
     let names: Vec<_> = machines.iter().map(|machine| &machine.name).collect();
     output::print(session.format, &names, |names| format!("upgraded {}", counted(names.len() as u64, "machine")))?;
-    if let Some(pending) = level::pending(&client.send(call::check_upgrade()).await?) {
+    // Only a hint: the upgrade has succeeded.
+    if let Some(pending) = client.send_once(call::check_upgrade()).await.ok().and_then(|now| level::pending(&now)) {
         output::note(&pending);
     }
     Ok(())
