@@ -76,7 +76,7 @@ install)
     cmp -s "$3.former" "$3" || mv "$3.former" "$3.previous"
     ;;
 swap)
-    [ -e "$2.previous" ] || { echo "there is no $2.previous" >&2; exit 1; }
+    [ -e "$2.previous" ] || { echo "this machine has no version to go back to: there is no $2.previous" >&2; exit 1; }
     mv "$2" "$2.new"
     mv "$2.previous" "$2"
     mv "$2.new" "$2.previous"
