@@ -2,6 +2,7 @@
 
 mod redact;
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -60,8 +61,8 @@ pub(super) async fn run(session: &Session, args: SupportBundleArgs) -> anyhow::R
     }
 
     let mut values = Vec::new();
-    if !is_up || read_variables(client, &mut values).await.is_err() {
-        output::note("warning: the variables of apps cannot be read, so their values are not searched for in the logs");
+    if !is_up || !read_variables(client, &mut values).await.unwrap_or(false) {
+        output::note("warning: not all variables of apps can be read, so the logs may still contain their values");
     }
     let mut text = format!("client: {} on {}\n", version::with_commit(), std::env::consts::OS);
     let mut missing = Vec::new();
@@ -112,17 +113,19 @@ async fn all_machines(client: &Client) -> anyhow::Result<Vec<Destination>> {
     Ok(all)
 }
 
-/// An app may have printed them, and a problem or a role's log may quote that.
-async fn read_variables(client: &Client, values: &mut Vec<String>) -> Result<(), ClientError> {
+/// An app may have printed them, and a problem or a role's log may quote that. Returns whether all could be read.
+async fn read_variables(client: &Client, values: &mut Vec<String>) -> Result<bool, ClientError> {
+    let mut is_complete = true;
+    let mut add = |read: Result<BTreeMap<String, String>, ClientError>| match read {
+        Ok(variables) => values.extend(variables.into_values()),
+        // The default project has none.
+        Err(error) => is_complete &= error.is_not_found(),
+    };
     for app in client.send(call::list_apps()).await? {
-        values.extend(client.send(call::show_env(&app.name)).await?.into_values());
+        add(client.send(call::show_env(&app.name)).await);
     }
     for project in client.send(call::list_projects()).await? {
-        match client.send(call::show_project_env(&project.name)).await {
-            // The default project has none.
-            Err(error) if error.is_not_found() => {}
-            variables => values.extend(variables?.into_values()),
-        }
+        add(client.send(call::show_project_env(&project.name)).await);
     }
-    Ok(())
+    Ok(is_complete)
 }
