@@ -242,6 +242,7 @@ support_bundle() {
         "seven green herons, wading, $token, https://chat.test/hook-path, api_key=plain-key" | into a logger --journald
     must pontoon support-bundle /root/bundle.txt
     ! grep warning "$log" || fail "the bundle is not complete"
+    [ "$(on laptop stat -c %a /root/bundle.txt)" = 600 ] || fail "other users can read the bundle"
     refused "exists" pontoon support-bundle /root/bundle.txt
     must on laptop cat /root/bundle.txt
     said "planted: [hidden]"

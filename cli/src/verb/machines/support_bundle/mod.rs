@@ -4,14 +4,13 @@ mod redact;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::OpenOptions;
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
 use futures_util::future::join_all;
 use pontoon_api::call;
+use pontoon_kit::file;
 use pontoon_model::version;
 use serde_json::{Value, json};
 
@@ -74,8 +73,7 @@ pub(super) async fn run(session: &Session, args: SupportBundleArgs) -> anyhow::R
         let (Ok(content) | Err(content)) = part;
         write!(text, "\n==== {heading}\n{}\n", redact::without_secrets(content, &values))?;
     }
-    let created = OpenOptions::new().write(true).create_new(true).open(&args.file);
-    created.and_then(|mut to| to.write_all(text.as_bytes())).with_context(|| format!("cannot write {file}"))?;
+    file::replace(&args.file, text.as_bytes(), 0o600).with_context(|| format!("cannot write {file}"))?;
     let done = format!(
         "wrote {file}; it has the names and addresses of your machines and apps, so read it before you send it"
     );
