@@ -8,7 +8,7 @@ mod tests;
 use std::sync::LazyLock;
 
 use clap::{CommandFactory, Parser, Subcommand};
-use pontoon_model::version::{self, VERSION};
+use pontoon_model::version::{VERSION, commit};
 
 use crate::args::GlobalArgs;
 #[cfg(not(feature = "server"))]
@@ -29,10 +29,6 @@ const FIRST_STEP: &str =
 /// Scripts take the first word for the version.
 static VERSION_TEXT: LazyLock<String> =
     LazyLock::new(|| commit().map_or_else(|| VERSION.to_owned(), |commit| format!("{VERSION} ({commit})")));
-
-fn commit() -> Option<String> {
-    version::with_commit().split_once('+').map(|(_, commit)| commit.to_owned())
-}
 
 /// Run applications on your own machines
 #[derive(Debug, Parser)]

@@ -13,7 +13,11 @@ pub fn set_commit(commit: &'static str) {
     COMMIT.get_or_init(|| commit);
 }
 
+pub fn commit() -> Option<&'static str> {
+    COMMIT.get().copied()
+}
+
 /// What machines report: the version with its commit as SemVer's build metadata, such as `1.0.0+b28d6af3`.
 pub fn with_commit() -> String {
-    COMMIT.get().map_or_else(|| VERSION.to_owned(), |commit| format!("{VERSION}+{commit}"))
+    commit().map_or_else(|| VERSION.to_owned(), |commit| format!("{VERSION}+{commit}"))
 }
