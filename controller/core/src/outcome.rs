@@ -54,10 +54,8 @@ impl Rejected {
         Self { kind: RejectedKind::Expired, message: message.to_owned() }
     }
 
-    pub(crate) fn needs_level(needed: u32, now: u32) -> Self {
-        let rises = crate::level::WHEN_IT_RISES;
-        let message = format!("this needs feature level {needed}, but the cluster is at {now}; the level {rises}");
-        Self { kind: RejectedKind::NeedsLevel, message }
+    pub(crate) fn needs_level(needed: u32) -> Self {
+        Self { kind: RejectedKind::NeedsLevel, message: crate::level::refusal("this", needed) }
     }
 
     pub fn invalid(message: impl Into<String>) -> Self {

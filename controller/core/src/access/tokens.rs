@@ -39,7 +39,7 @@ impl State {
         }
         for scope in &command.scopes {
             if !scope.is_released() && self.header.feature_level < crate::level::WALLS {
-                return Err(Rejected::needs_level(crate::level::WALLS, self.header.feature_level));
+                return Err(Rejected::needs_level(crate::level::WALLS));
             }
             if let Some(project) = scope.project() {
                 self.project_or_reject(project)?;

@@ -69,7 +69,7 @@ impl State {
             KeyStatus::Full => return Err(Rejected::no_room()),
         }
         if command.level() > self.header.feature_level {
-            return Err(Rejected::needs_level(command.level(), self.header.feature_level));
+            return Err(Rejected::needs_level(command.level()));
         }
         let outcome = self.apply_command(command);
         if let Some(app) = may_start_volume_task(command) {

@@ -57,13 +57,9 @@ impl Cluster {
                 feed.changed().await;
             }
         };
-        timeout(LEVEL_TIMEOUT, rising).await.map_err(|_| {
-            ApiError::conflict(format!(
-                "{what} needs feature level {level}, but the cluster is at {}; the level {}. Nothing was changed",
-                self.feed.look(State::feature_level),
-                pontoon_core::level::WHEN_IT_RISES
-            ))
-        })
+        let refused =
+            |_| ApiError::conflict(format!("{}. Nothing was changed", pontoon_core::level::refusal(what, level)));
+        timeout(LEVEL_TIMEOUT, rising).await.map_err(refused)
     }
 
     /// A state with every change that was acknowledged before, and with the key to seal with. There is no key while
