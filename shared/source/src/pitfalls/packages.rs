@@ -45,6 +45,7 @@ impl Packages {
     pub(super) fn of(files: &Inspection) -> Self {
         let mut names = python_packages::packages(files);
         for (file, key) in [("package.json", "dependencies"), ("composer.json", "require")] {
+            // An invalid file gives no hints; the build that reads it says what is wrong.
             let json: serde_json::Value =
                 serde_json::from_str(files.text(file).unwrap_or_default()).unwrap_or_default();
             for name in json[key].as_object().into_iter().flat_map(|all| all.keys()) {
