@@ -38,3 +38,42 @@ postgres_runtime() {
     python3 -c 'import sys, tomllib; build = tomllib.load(sys.stdin.buffer)["build"]
 print(",".join([build["runtime"], *sorted(build["packages"])]))' <images/services/postgres/pontoon.toml
 }
+
+# ---- for tests that set $log and have a function `fail`; the machines are containers named $lab-NAME ----------------
+
+on() { docker exec "$lab-$1" "${@:2}"; }
+into() { docker exec --interactive "$lab-$1" "${@:2}"; }
+must() { "$@" >"$log" 2>&1 || fail "$*"; }
+said() { grep -qF -- "$1" "$log" || fail "it does not say '$1'"; }
+
+refused() { # SENTENCE COMMAND…
+    if "${@:2}" >"$log" 2>&1; then fail "this should have been refused: ${*:2}"; fi
+    said "$1"
+    say "refused: $1"
+}
+
+until_true() { # WHAT COMMAND…
+    local deadline=$((SECONDS + 180))
+    until "${@:2}" >"$log" 2>&1; do
+        [ $SECONDS -lt $deadline ] || fail "$1, not within 180 s"
+        sleep 0.3
+    done
+}
+
+# With Docker, on the network $lab. Root and op accept the SSH key $work/id_ed25519; servers load $work/images.tar.
+make_machine() { # NAME
+    must docker run --detach --name "$lab-$1" --hostname "$1" --label "pontoon.test=${lab%%-*}" --network "$lab" --ip "${ip[$1]}" "${as_host[@]}" "$image"
+    # sshd refuses everybody but root until this file is gone.
+    until_true "$1 is up" on "$1" sh -c 'systemctl is-active --quiet ssh docker && docker info && [ ! -e /run/nologin ]'
+    into "$1" sh -c 'mkdir -p /root/.ssh && tee /root/.ssh/authorized_keys >/home/op/.ssh/authorized_keys' <"$work/id_ed25519.pub"
+    [ "$1" = laptop ] || must into "$1" docker load --quiet <"$work/images.tar"
+}
+
+# On the laptop's port 9000, with the bucket `backups`.
+start_minio() { # USER PASSWORD
+    must docker cp --follow-link "$(command -v minio)" "$lab-laptop:/usr/local/bin/"
+    must on laptop mkdir -p /srv/minio/backups
+    must on laptop systemd-run -E "MINIO_ROOT_USER=$1" -E "MINIO_ROOT_PASSWORD=$2" -E MINIO_UPDATE=off -E MINIO_BROWSER=off \
+        minio server --quiet /srv/minio
+    until_true "MinIO is up" on laptop curl -sSf http://127.0.0.1:9000/minio/health/cluster
+}

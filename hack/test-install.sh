@@ -33,25 +33,7 @@ cleanup() {
 }
 trap cleanup EXIT
 
-on() { docker exec "$lab-$1" "${@:2}"; }
-into() { docker exec --interactive "$lab-$1" "${@:2}"; }
 pontoon() { on laptop timeout 400 pontoon "$@"; }
-must() { "$@" >"$log" 2>&1 || fail "$*"; }
-said() { grep -qF -- "$1" "$log" || fail "it does not say '$1'"; }
-
-refused() { # SENTENCE COMMAND…
-    if "${@:2}" >"$log" 2>&1; then fail "this should have been refused: ${*:2}"; fi
-    said "$1"
-    say "refused: $1"
-}
-
-until_true() { # WHAT COMMAND…
-    local deadline=$((SECONDS + 180))
-    until "${@:2}" >"$log" 2>&1; do
-        [ $SECONDS -lt $deadline ] || fail "$1, not within 180 s"
-        sleep 0.2
-    done
-}
 
 untouched() { must on "$1" sh -c '! ls -d /usr/bin/pontoon /usr/local/bin/pontoon /var/lib/pontoon /etc/pontoon 2>/dev/null | grep .'; }
 

@@ -35,41 +35,15 @@ cleanup() {
 }
 trap cleanup EXIT
 
-on() { docker exec "$lab-$1" "${@:2}"; }
-into() { docker exec --interactive "$lab-$1" "${@:2}"; }
 pontoon() { into laptop timeout 900 pontoon "$@"; }
 rescue() { pontoon rescue --package /srv/release --yes "$@" </dev/null; }
-must() { "$@" >"$log" 2>&1 || fail "$*"; }
-said() { grep -qF -- "$1" "$log" || fail "it does not say '$1'"; }
 sql() { echo "$1" | pontoon db connect db "${@:2}"; }
 value() { sql "copy ($1) to stdout" "${@:2}"; }
 discard() { must docker rm --force --volumes "$lab-$1"; }
 
-refused() { # SENTENCE COMMAND…
-    if "${@:2}" >"$log" 2>&1; then fail "this should have been refused: ${*:2}"; fi
-    said "$1"
-    say "refused: $1"
-}
-
-until_true() { # WHAT COMMAND…
-    local deadline=$((SECONDS + 180))
-    until "${@:2}" >"$log" 2>&1; do
-        [ $SECONDS -lt $deadline ] || fail "$1, not within 180 s"
-        sleep 0.5
-    done
-}
-
 reports() { pontoon status "${@:2}" 2>&1 | grep -F "$1"; }
 
 # ---- the lab -----------------------------------------------------------------------------------------------------
-
-make_machine() { # NAME
-    must docker run --detach --name "$lab-$1" --hostname "$1" --label pontoon.test=rescue --network "$lab" --ip "${ip[$1]}" "${as_host[@]}" "$image"
-    # sshd refuses everybody but root until this file is gone.
-    until_true "$1 is up" on "$1" sh -c 'systemctl is-active --quiet ssh docker && docker info && [ ! -e /run/nologin ]'
-    into "$1" sh -c 'mkdir -p /root/.ssh && tee /root/.ssh/authorized_keys >/home/op/.ssh/authorized_keys' <"$work/id_ed25519.pub"
-    [ "$1" = laptop ] || must into "$1" docker load --quiet <"$work/images.tar"
-}
 
 make_lab() {
     local postgres
@@ -83,13 +57,10 @@ make_lab() {
     docker network create --subnet "$net.0/24" "$lab" >/dev/null
     make_machine laptop
     into laptop sh -c 'umask 077 && cat >/root/.ssh/id_ed25519' <"$work/id_ed25519"
-    for file in "$work/pontoon" "$(command -v minio)"; do must docker cp --follow-link "$file" "$lab-laptop:/usr/local/bin/"; done
+    must docker cp "$work/pontoon" "$lab-laptop:/usr/local/bin/"
     must docker cp "$work/release" "$lab-laptop:/srv/"
-    must on laptop mkdir -p /srv/minio/backups
-    must on laptop systemd-run -E MINIO_ROOT_USER=lab-user -E MINIO_ROOT_PASSWORD=lab-secret -E MINIO_UPDATE=off -E MINIO_BROWSER=off \
-        minio server --quiet /srv/minio
+    start_minio lab-user lab-secret
     must on laptop systemd-run --unit outside python3 -u -m http.server --directory /srv/release 8000
-    until_true "MinIO is up" on laptop curl -sf http://127.0.0.1:9000/minio/health/cluster
 }
 
 make_sources() {

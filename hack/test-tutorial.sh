@@ -31,25 +31,17 @@ make_servers() {
     local name
     docker network create --subnet "$net.0/24" "$lab" >/dev/null
     ssh-keygen -q -t ed25519 -N '' -f "$work/id_ed25519"
-    for name in laptop "${servers[@]}"; do
-        must docker run --detach --name "$lab-$name" --hostname "$name" --label pontoon.test=install --network "$lab" --ip "${ip[$name]}" \
-            "${as_host[@]}" "$image"
-        until_true "$name is up" on "$name" sh -c 'systemctl is-active --quiet ssh docker && docker info && [ ! -e /run/nologin ]'
-        into "$name" sh -c 'mkdir -p /root/.ssh && cat >/root/.ssh/authorized_keys' <"$work/id_ed25519.pub"
-        [ "$name" = laptop ] || must into "$name" docker load --quiet <"$work/images.tar"
-    done
+    for name in laptop "${servers[@]}"; do make_machine "$name"; done
     into laptop sh -c 'umask 077 && cat >/root/.ssh/id_ed25519' <"$work/id_ed25519"
 }
 
 make_internet() {
     local program
-    for program in minio pebble pebble-challtestsrv; do must docker cp --follow-link "$(command -v $program)" "$lab-laptop:/usr/bin/"; done
+    for program in pebble pebble-challtestsrv; do must docker cp --follow-link "$(command -v $program)" "$lab-laptop:/usr/bin/"; done
     must docker cp "$work/release" "$lab-laptop:/srv/"
     must into laptop sh -e <<END
 cd /srv
-mkdir -p minio/backups
 systemd-run python3 -m http.server --directory /srv/release 8000
-systemd-run -E MINIO_ROOT_USER=YOUR-KEY -E MINIO_ROOT_PASSWORD=YOUR-SECRET -E MINIO_UPDATE=off -E MINIO_BROWSER=off minio server /srv/minio
 openssl req -x509 -newkey rsa:2048 -noenc -subj /CN=root -keyout ca.key -out ca.pem
 openssl req -x509 -newkey rsa:2048 -noenc -subj /CN=pebble -keyout key.pem -out cert.pem -CA ca.pem -CAkey ca.key \
     -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:$laptop
@@ -59,7 +51,7 @@ systemd-run pebble-challtestsrv -defaultIPv4 ${ip[a]} -defaultIPv6 '' -http01 ''
 systemd-run -E PEBBLE_VA_NOSLEEP=1 pebble -config /srv/pebble.json -dnsserver 127.0.0.1:8053
 END
     until_true "pebble is up" on laptop curl -sSf --cacert /srv/ca.pem -o /srv/root.pem "https://$laptop:15000/roots/0"
-    until_true "MinIO is up" on laptop curl -sSf http://127.0.0.1:9000/minio/health/cluster
+    start_minio YOUR-KEY YOUR-SECRET
 }
 
 point_names_to() { # SERVER…

@@ -31,21 +31,14 @@ start() { # ARGUMENT…
     servers+=($!)
 }
 pontoon() { docker exec --interactive --env PONTOON_PASSPHRASE --workdir "$PWD" "$wine" timeout 300 wine /pontoon.exe "$@"; }
-says() { # TEXT COMMAND…
-    if ! "${@:2}" >"$log" 2>&1 || ! grep -qF -- "$1" "$log"; then fail "${*:2} fails, or does not say: $1"; fi
-}
+says() { must "${@:2}" && said "$1"; } # TEXT COMMAND…
 ends_with() { # CODE COMMAND…
     local code=0
     "${@:2}" >"$log" 2>&1 || code=$?
     [ $code = "$1" ] || fail "${*:2} ends with $code, not with $1"
 }
-eventually() { # TEXT COMMAND…
-    local deadline=$((SECONDS + 60))
-    until "${@:2}" >"$log" 2>&1 && grep -qF -- "$1" "$log"; do
-        [ $SECONDS -lt $deadline ] || fail "${*:2} has not said '$1' within a minute"
-        sleep 0.5
-    done
-}
+prints() { "${@:2}" 2>&1 | grep -F -- "$1"; }
+eventually() { until_true "${*:2} says '$1'" prints "$@"; } # TEXT COMMAND…
 field() { python3 -c 'import json, sys; print(json.load(sys.stdin)[sys.argv[1]])' "$1"; }
 page() { curl -sS -m 10 -H 'Host: site.localhost' "$url/$1"; }
 
