@@ -32,6 +32,12 @@ impl ClientSocket {
         Self { stream, activity, stall: StallTimer::default(), filling: false, timed_out: false }
     }
 
+    /// Holds back a packet that is not full, so that it can carry the FIN, too.
+    pub(crate) fn hold_until_shutdown(&self) {
+        // If this fails, there is one packet more.
+        let _ = SockRef::from(&self.stream).set_tcp_cork(true);
+    }
+
     /// Writes the contents of `pipe`, or a part of them.
     pub(crate) fn poll_write_pipe(&mut self, cx: &mut Context<'_>, pipe: &mut Pipe) -> Poll<io::Result<usize>> {
         if self.timed_out {

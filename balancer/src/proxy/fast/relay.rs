@@ -66,8 +66,10 @@ impl<S: Stream> Connection<'_, S> {
             Framing::Chunked => Remaining::Chunks(Chunks::default()),
             Framing::Close => Remaining::ToTheEnd,
         };
-        let relayed = self.relay_body(context, delivered, remaining, completion).await;
-        if relayed.is_err() || close { self.end().await } else { Flow::NextRequest }
+        match self.relay_body(context, delivered, remaining, completion).await {
+            Ok(()) => self.finish(close).await,
+            Err(Cut) => self.end().await,
+        }
     }
 
     pub(super) async fn page(
@@ -89,6 +91,14 @@ impl<S: Stream> Connection<'_, S> {
         if !traits.to_head {
             self.buffers().answer.extend_from_slice(response.body());
             completion.sent(response.body().len());
+        }
+        self.finish(close).await
+    }
+
+    /// Writes the rest of a response.
+    async fn finish(&mut self, close: bool) -> Flow {
+        if let Some(socket) = self.stream.socket().filter(|_| close) {
+            socket.hold_until_shutdown();
         }
         if self.write_answer().await.is_err() || close { self.end().await } else { Flow::NextRequest }
     }
@@ -120,6 +130,7 @@ impl<S: Stream> Connection<'_, S> {
         close
     }
 
+    /// Leaves the last bytes in the buffers.
     async fn relay_body(
         &mut self,
         context: &RequestContext<'_>,
@@ -162,7 +173,7 @@ impl<S: Stream> Connection<'_, S> {
             self.worker.pool.put_raw(key, servo);
         }
         drop(responder);
-        self.write_answer().await
+        Ok(())
     }
 
     /// Moves the rest of a body through a kernel pipe. Does nothing if that is not possible.
@@ -294,12 +305,10 @@ impl<S: Stream> Connection<'_, S> {
     }
 
     /// Closes the connection. With TLS that needs a close message; otherwise the client would consider the response
-    /// truncated.
+    /// truncated. And a socket that is only closed drops what it holds back, if it has unread input.
     async fn end(&mut self) -> Flow {
-        if self.client.secure {
-            // Fails only if the client is gone.
-            let _ = std::future::poll_fn(|cx| Pin::new(&mut self.stream).poll_shutdown(cx)).await;
-        }
+        // Fails only if the client is gone.
+        let _ = std::future::poll_fn(|cx| Pin::new(&mut self.stream).poll_shutdown(cx)).await;
         Flow::Close
     }
 }
