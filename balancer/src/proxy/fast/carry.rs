@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Buf;
+use futures_util::future::LocalBoxFuture;
 use pontoon_model::ServoId;
 use tokio::io::AsyncWrite;
 use tokio::net::TcpStream;
@@ -81,17 +82,15 @@ impl<S: Stream> Transport for Carrier<'_, '_, S> {
             // The servo restarted or closed its idle connections, so the others are dead too.
             pool.forget(key);
         }
-        let mut raw =
-            match self.unless_gone(pool.connect_raw(&context.worker.hosts, servo)).await.map_err(Failure::Stop)? {
-                Ok(raw) => raw,
-                Err(error) if error.is_local_fault() => return Err(Failure::Stop(Stop::Page(Page::NoRoom))),
-                Err(error) => {
-                    tracing::debug!(servo = %servo.id, address = %servo.address, %error, "cannot connect");
-                    return Err(Failure::Servo(
-                        broken.map_or(Fault::Unreached, |raw| pool::fault_if_refused(&raw.stream)),
-                    ));
-                }
-            };
+        let connecting = Box::pin(pool.connect_raw(&context.worker.hosts, servo));
+        let mut raw = match self.unless_gone(connecting).await.map_err(Failure::Stop)? {
+            Ok(raw) => raw,
+            Err(error) if error.is_local_fault() => return Err(Failure::Stop(Stop::Page(Page::NoRoom))),
+            Err(error) => {
+                tracing::debug!(servo = %servo.id, address = %servo.address, %error, "cannot connect");
+                return Err(Failure::Servo(broken.map_or(Fault::Unreached, |raw| pool::fault_if_refused(&raw.stream))));
+            }
+        };
         let answer = self.connection.send(context, &mut raw.stream, first_byte, traits).await?;
         Ok(Carried { servo: raw, key, answer })
     }
@@ -107,7 +106,7 @@ impl<S: Stream> Transport for Carrier<'_, '_, S> {
         Err(Stop::NeedsPeer)
     }
 
-    async fn unless_gone<F: Future>(&mut self, future: F) -> Result<F::Output, Stop> {
+    async fn unless_gone<T>(&mut self, future: LocalBoxFuture<'_, T>) -> Result<T, Stop> {
         self.connection.unless_gone(future).await.ok_or(Stop::ClientGone)
     }
 }

@@ -25,6 +25,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, Sleep};
@@ -241,8 +242,7 @@ impl<S: Stream> Connection<'_, S> {
     }
 
     /// The output of `future`, or none if the client disconnects first.
-    async fn unless_gone<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
-        let mut future = Box::pin(future);
+    async fn unless_gone<T>(&mut self, mut future: LocalBoxFuture<'_, T>) -> Option<T> {
         std::future::poll_fn(|cx| match future.as_mut().poll(cx) {
             Poll::Ready(done) => Poll::Ready(Some(done)),
             Poll::Pending if self.is_client_gone(cx) => Poll::Ready(None),
@@ -385,5 +385,25 @@ fn request_id<'b>(head: &Head, input: &'b [u8], request: &'b [u8]) -> &'b [u8] {
     match &head.id {
         Some(at) => &input[at.clone()],
         None => request.strip_suffix(b"\r\n\r\n").map_or(&[], |lines| &lines[lines.len().saturating_sub(LEN)..]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proxy::request::forward;
+
+    fn size_of_output<A, F>(_: impl FnOnce(A) -> F) -> usize {
+        size_of::<F>()
+    }
+
+    /// Each request allocates and copies its future. Box what few requests wait for, such as a new connection.
+    #[test]
+    fn the_future_of_a_request_is_small() {
+        let fast = size_of_output(|connection: &'static mut Connection<'static, ClientSocket>| connection.request(0));
+        let hyper = size_of_output(|(worker, client, request, serving)| {
+            forward::answer(worker, client, request, serving, None)
+        });
+        assert!(fast <= 3_000 && hyper <= 5_000, "{fast} and {hyper} bytes");
     }
 }

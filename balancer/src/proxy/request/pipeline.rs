@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures_util::future::LocalBoxFuture;
 use http::HeaderValue;
 use pontoon_model::{ServoId, SiteName};
 
@@ -46,8 +47,8 @@ pub(crate) trait Transport {
         wanted: Option<ServoId>,
     ) -> Result<Option<Delivered<Self::Response>>, Self::Stop>;
 
-    /// The output of `future`, unless the client disconnects first.
-    async fn unless_gone<F: Future>(&mut self, future: F) -> Result<F::Output, Self::Stop>;
+    /// The output of `future`, unless the client disconnects first. Few requests wait, so that future is not a part of each one's own.
+    async fn unless_gone<T>(&mut self, future: LocalBoxFuture<'_, T>) -> Result<T, Self::Stop>;
 }
 
 pub(crate) enum Failure<S> {
@@ -88,7 +89,9 @@ pub(crate) async fn deliver<T: Transport>(
     loop {
         let next = match attempts.pick_now(context, route) {
             Ok(next) => Ok(next),
-            Err(found) => transport.unless_gone(attempts.wait(context, route, found, fallback.is_some())).await?,
+            Err(found) => {
+                transport.unless_gone(Box::pin(attempts.wait(context, route, found, fallback.is_some()))).await?
+            }
         };
         let delivered = match next {
             Ok(Next::Servo(in_flight)) => match transport.try_servo(context, in_flight.servo()).await {
@@ -98,7 +101,7 @@ pub(crate) async fn deliver<T: Transport>(
                 }
                 Err(Failure::Servo(fault)) => {
                     let repeatable = transport.is_repeatable();
-                    let failed = attempts.failed(context, route, in_flight, fault, repeatable);
+                    let failed = Box::pin(attempts.failed(context, route, in_flight, fault, repeatable));
                     match transport.unless_gone(failed).await? {
                         Ok(()) => continue,
                         Err(page) => return fallback.ok_or(page.into()),

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use http::header::{CONTENT_LENGTH, HOST, HeaderMap, HeaderValue, TE, TRANSFER_ENCODING};
 use http::uri::Authority;
 use http::{Method, Request, Response, Uri, Version};
@@ -207,7 +208,8 @@ impl Exchange {
             // The servo restarted or closed its idle connections, so the others are dead too.
             pool.forget(servo.key());
         }
-        match pool.connect(&context.worker.hosts, servo, self.protocol).await {
+        // Boxed, because it is several times the size of the rest of a request's future.
+        match Box::pin(pool.connect(&context.worker.hosts, servo, self.protocol)).await {
             Ok(sender) => self.send(context, sender).await,
             Err(error) => {
                 tracing::debug!(servo = %servo.id, address = %servo.address, %error, "cannot connect");
@@ -339,7 +341,7 @@ impl Transport for Exchange {
     }
 
     /// No need to watch the client: hyper drops the whole request when it disconnects.
-    async fn unless_gone<F: Future>(&mut self, future: F) -> Result<F::Output, Page> {
+    async fn unless_gone<T>(&mut self, future: LocalBoxFuture<'_, T>) -> Result<T, Page> {
         Ok(future.await)
     }
 }
