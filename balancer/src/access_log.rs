@@ -114,7 +114,8 @@ pub(crate) struct Pending {
     sink: Option<Arc<Sink>>,
     /// Set if requests were being tailed when this one arrived.
     tails: Option<SharedTails>,
-    line: Option<Line>,
+    /// Boxed, because every request has room for a `Pending`, also without a log.
+    line: Option<Box<Line>>,
     started: Instant,
 }
 
@@ -165,7 +166,7 @@ impl AccessLog {
             servo: None,
             request_id: None,
         };
-        Some(Pending { sink, tails, line: Some(line), started: Instant::now() })
+        Some(Pending { sink, tails, line: Some(Box::new(line)), started: Instant::now() })
     }
 
     /// Starts the line of a TCP connection to a port.
@@ -224,7 +225,7 @@ impl Drop for Pending {
         }
         let Some(sink) = &self.sink else { return };
         let wanted = line.status >= 500 || sink.sample >= 1.0 || rand::rng().random_bool(sink.sample);
-        if wanted && sink.lines.try_send(line).is_err() {
+        if wanted && sink.lines.try_send(*line).is_err() {
             sink.left_out.fetch_add(1, Ordering::Relaxed);
         }
     }
