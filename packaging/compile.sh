@@ -77,6 +77,8 @@ esac
 # As in the Makefile.
 PONTOON_COMMIT=$(git --git-dir=.git rev-parse HEAD 2>/dev/null | cut -c1-8) || true
 export PONTOON_COMMIT
+# mimalloc has the time of its compilation in a message. Not that of the commit: all crates with C in them would be compiled again for each.
+export SOURCE_DATE_EPOCH=1
 say "compiling for $* (up to half an hour)"
 # The level is that of the link step, as in `make dist`.
 CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") cargo rustc "${options[@]}" --target "$target" -- -C opt-level=2 >&2
