@@ -45,6 +45,7 @@ on() { docker exec "$lab-$1" "${@:2}"; }
 into() { docker exec --interactive "$lab-$1" "${@:2}"; }
 must() { "$@" >"$log" 2>&1 || fail "$*"; }
 said() { grep -qF -- "$1" "$log" || fail "it does not say '$1'"; }
+says() { must "${@:2}" && said "$1"; } # TEXT COMMAND…
 
 refused() { # SENTENCE COMMAND…
     if "${@:2}" >"$log" 2>&1; then fail "this should have been refused: ${*:2}"; fi
@@ -52,13 +53,14 @@ refused() { # SENTENCE COMMAND…
     say "refused: $1"
 }
 
-until_true() { # WHAT COMMAND…
-    local deadline=$((SECONDS + 180))
-    until "${@:2}" >"$log" 2>&1; do
-        [ $SECONDS -lt $deadline ] || fail "$1, not within 180 s"
+within() { # SECONDS WHAT COMMAND…
+    local deadline=$((SECONDS + $1))
+    until "${@:3}" >"$log" 2>&1; do
+        [ $SECONDS -lt $deadline ] || fail "$2, not within $1 s"
         sleep 0.3
     done
 }
+until_true() { within 180 "$@"; }
 
 # With Docker, on the network $lab. Root and op accept the SSH key $work/id_ed25519; servers load $work/images.tar.
 make_machine() { # NAME

@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 
 readonly name=pontoon-test-pool-$$
 work=$(mktemp -d)
-readonly work
+readonly work log=$work/last.log
 started=()
 
 say() { printf 'pool (%3d s): %s\n' $SECONDS "$*"; }
@@ -32,14 +32,7 @@ start() { # NAME COMMAND…
     started+=($!)
 }
 
-eventually() { # WHAT COMMAND…
-    local deadline=$((SECONDS + 240))
-    until "${@:2}" >"$work/last.log" 2>&1; do
-        [ $SECONDS -lt $deadline ] || fail "$1: not within 240 s"
-        sleep 0.5
-    done
-    say "$1"
-}
+eventually() { within 240 "$@" && say "$1"; } # WHAT COMMAND…
 
 free_port() { python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
 pontoon() { XDG_CONFIG_HOME=$work/home "$work/pontoon" "$@"; }
@@ -72,11 +65,7 @@ boot_machine() {
 }
 
 main() {
-    if ! docker version >/dev/null 2>&1; then
-        [ "${PONTOON_REQUIRE_DOCKER:-}" != 1 ] || fail "must run here (PONTOON_REQUIRE_DOCKER=1), but the Docker engine does not answer"
-        echo "SKIPPED pool: the Docker engine does not answer"
-        return
-    fi
+    docker_or_skip pool
     prepare_machines "$work" || fail "the image of the machine"
     docker network create "$name" >/dev/null
     local listen provider deploy

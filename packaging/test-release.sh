@@ -9,25 +9,16 @@ cd "$(dirname "$0")/.."
 
 readonly host=pontoon-test-release-$$ url=http://127.0.0.1:8000
 work=$(mktemp -d)
-readonly work site=$work/site
+readonly work log=$work/log site=$work/site
 trap 'docker rm --force --volumes "$host" >/dev/null 2>&1 || true; rm -rf "$work"' EXIT
 
 say() { printf 'release (%2d s): %s\n' $SECONDS "$*"; }
 fail() {
     printf 'FAILED release: %s\n' "$*" >&2
-    tail -n 40 "$work/log" >&2
+    tail -n 40 "$log" >&2
     exit 1
 }
-must() { "$@" >"$work/log" 2>&1 || fail "$*"; }
 on() { docker exec "$host" "$@"; }
-says() { # TEXT COMMAND…
-    must "${@:2}"
-    grep -qF -- "$1" "$work/log" || fail "${*:2} does not say: $1"
-}
-refused() { # TEXT COMMAND…
-    if "${@:2}" >"$work/log" 2>&1; then fail "it succeeds: ${*:2}"; fi
-    grep -qF -- "$1" "$work/log" || fail "${*:2} does not say: $1"
-}
 
 release() { # FOLDER
     DPKG_DEB_COMPRESSOR_TYPE=gzip DPKG_DEB_COMPRESSOR_LEVEL=1 PONTOON_BIN=$work/pontoon PONTOON_RELEASE_URL=$url/good \
