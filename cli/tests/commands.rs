@@ -2,6 +2,7 @@
 
 mod drain;
 mod dry_run;
+mod support_bundle;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -37,13 +37,15 @@ pub fn replace_with(path: &Path, mode: u32, write: impl FnOnce(&mut File) -> io:
     written
 }
 
+/// Fails if `path` exists, also as a link. `mode` is the permission of the file.
 #[cfg(unix)]
-fn create_new(path: &Path, mode: u32) -> io::Result<File> {
+pub fn create_new(path: &Path, mode: u32) -> io::Result<File> {
     OpenOptions::new().write(true).create_new(true).mode(mode).open(path)
 }
 
+/// Fails if `path` exists.
 #[cfg(not(unix))]
-fn create_new(path: &Path, _mode: u32) -> io::Result<File> {
+pub fn create_new(path: &Path, _mode: u32) -> io::Result<File> {
     OpenOptions::new().write(true).create_new(true).open(path)
 }
 

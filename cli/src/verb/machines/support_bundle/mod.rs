@@ -4,6 +4,7 @@ mod redact;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::io::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
@@ -38,7 +39,7 @@ type Part = (String, Result<String, String>);
 
 pub(super) async fn run(session: &Session, args: SupportBundleArgs) -> anyhow::Result<()> {
     let (client, file) = (&session.client, args.file.display());
-    if args.file.exists() {
+    if args.file.is_symlink() || args.file.exists() {
         bail!("{file} exists; remove it, or name another file");
     }
     let mut parts = of_cluster(client).await;
@@ -61,7 +62,9 @@ pub(super) async fn run(session: &Session, args: SupportBundleArgs) -> anyhow::R
 
     let mut values = Vec::new();
     if !is_up || !read_variables(client, &mut values).await.unwrap_or(false) {
-        output::note("warning: not all variables of apps can be read, so the logs may still contain their values");
+        output::note(
+            "warning: not all variables of apps can be read, so the file may contain their values; read it before you send it",
+        );
     }
     let mut text = format!("client: {} on {}\n", version::with_commit(), std::env::consts::OS);
     let mut missing = Vec::new();
@@ -73,7 +76,8 @@ pub(super) async fn run(session: &Session, args: SupportBundleArgs) -> anyhow::R
         let (Ok(content) | Err(content)) = part;
         write!(text, "\n==== {heading}\n{}\n", redact::without_secrets(content, &values))?;
     }
-    file::replace(&args.file, text.as_bytes(), 0o600).with_context(|| format!("cannot write {file}"))?;
+    let mut created = file::create_new(&args.file, 0o600).with_context(|| format!("cannot create {file}"))?;
+    created.write_all(text.as_bytes()).with_context(|| format!("{file} is incomplete; remove it"))?;
     let done = format!(
         "wrote {file}; it has the names and addresses of your machines and apps, so read it before you send it"
     );
