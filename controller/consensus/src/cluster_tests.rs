@@ -897,6 +897,11 @@ async fn after_an_upgrade_the_feature_level_stays_until_it_is_raised_by_hand() {
         let index = follower.levels().raise_now().await.unwrap();
         assert_eq!(follower.feed().at(index).await.feature_level(), pontoon_core::level::NEWEST);
     }
+
+    // Only the others are upgraded once more.
+    cluster.fakes.readable.store(pontoon_core::level::NEWEST + 1, Ordering::Relaxed);
+    let refused = follower.levels().raise_now().await.unwrap_err().to_string();
+    assert!(refused.contains(&format!("supports level {})", pontoon_core::level::NEWEST)), "{refused}");
     cluster.shut_down().await;
 }
 

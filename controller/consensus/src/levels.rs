@@ -11,7 +11,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use pontoon_core::command::RaiseFeatureLevel;
 use pontoon_core::{KeyedCommand, State, level};
 use pontoon_kit::Backoff;
-use pontoon_model::ControllerId;
+use pontoon_model::{ControllerId, version};
 use pontoon_proto::{DescribeRequest, Described};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -51,6 +51,8 @@ impl LevelBlockers {
 struct Support {
     /// The newest level that all who answer can read.
     level: u32,
+    /// The newest level that any of them can read.
+    highest: u32,
     /// Each member that does not answer or supports no higher level, with the reason.
     blockers: Vec<String>,
 }
@@ -92,15 +94,17 @@ pub struct Levels {
 }
 
 impl Levels {
-    /// Ends the grace period. Returns an index from which the level is the newest that this controller and all others support.
+    /// Ends the grace period. Returns an index from which the level is the newest that all controllers support. Fails if one supports
+    /// a higher level than the cluster has, and another does not.
     pub fn raise_now(&self) -> BoxFuture<'_, Result<u64, ProposeError>> {
         Box::pin(async move {
             let (now, index) = self.feed.look(|state| (state.feature_level(), state.index()));
-            if now >= level::NEWEST {
+            let support = self.support(now).await;
+            if support.highest <= now {
                 return Ok(index);
             }
             let refused = |why| ProposeError::NeedsLevel { reason: format!("the feature level stays {now}: {why}") };
-            self.raise(now, self.support(now).await.of_all().map_err(refused)?).await
+            self.raise(now, support.of_all().map_err(refused)?).await
         })
     }
 
@@ -144,20 +148,20 @@ impl Levels {
 
     async fn support(&self, now: u32) -> Support {
         // Learners count too: they apply the same entries.
-        let others: Vec<(u64, String)> = {
+        let members: Vec<(u64, String)> = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
-            let others = metrics.membership_config.nodes().filter(|(id, _)| **id != self.id.0);
-            others.map(|(id, peer)| (*id, peer.name.to_string())).collect()
+            metrics.membership_config.nodes().map(|(id, peer)| (*id, peer.name.to_string())).collect()
         };
-        let answers = join_all(others.iter().map(|(id, _)| self.ask(ControllerId(*id)))).await;
-        let mut support = Support { level: level::NEWEST, blockers: Vec::new() };
-        for ((_, name), answer) in others.iter().zip(answers) {
+        let answers = join_all(members.iter().map(|(id, _)| self.ask(ControllerId(*id)))).await;
+        let mut support = Support { level: level::NEWEST, highest: level::NEWEST, blockers: Vec::new() };
+        for ((_, name), answer) in members.iter().zip(answers) {
             let Some(Described { feature_level, version }) = answer else {
                 support.blockers.push(format!("controller {name} (it does not answer)"));
                 continue;
             };
             support.level = support.level.min(feature_level);
+            support.highest = support.highest.max(feature_level);
             if feature_level <= now {
                 support.blockers.push(format!("controller {name} (version {version} supports level {feature_level})"));
             }
@@ -166,6 +170,9 @@ impl Levels {
     }
 
     async fn ask(&self, id: ControllerId) -> Option<Described> {
+        if id == self.id {
+            return Some(Described { feature_level: level::NEWEST, version: version::with_commit() });
+        }
         let mut client = self.peers.reach(id).ok()?.client();
         match timeout(REQUEST_TIMEOUT, client.describe(DescribeRequest { from: self.id })).await {
             Ok(Ok(described)) => Some(described.into_inner()),
@@ -186,7 +193,7 @@ mod tests {
         let start = Instant::now();
         let mut grace = GracePeriod { since: start };
         let mut hours_left = |level, supported, hour: u64| {
-            let support = Support { level: supported, blockers: Vec::new() };
+            let support = Support { level: supported, highest: supported, blockers: Vec::new() };
             grace.left(level, &support, start + Duration::from_secs(hour * 3600)).as_secs() / 3600
         };
         assert_eq!(hours_left(level::FIRST, 6, 0), 0, "a new cluster");

@@ -17,12 +17,6 @@ pub(super) async fn finalize(session: &Session) -> anyhow::Result<()> {
         sent => sent?,
     };
     let after = session.client.send(call::check_upgrade()).await?;
-    // The controller that has answered may be the one that supports no higher level.
-    if after.feature_level == before && after.running.iter().any(|one| one.feature_level > Some(before)) {
-        bail!(
-            "the feature level stays {before}, since not all controllers support a higher one; `pontoon upgrade --check` shows which"
-        );
-    }
     let text = |after: &Upgrade| match after.feature_level {
         level if level == before => format!("the feature level is already {level}"),
         level => format!("raised the feature level from {before} to {level}"),
