@@ -8,7 +8,7 @@ use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::query::{AppQuery, DomainQuery};
 use pontoon_api::traffic::dns::SetCloudflare;
-use pontoon_api::traffic::edge::{AddDomain, Domain};
+use pontoon_api::traffic::edge::{AddDomain, CertificateState, Domain};
 use pontoon_api::{Balancer, call};
 
 use super::{access, base_domain};
@@ -120,6 +120,14 @@ async fn add(session: &Session, args: &DomainArgs) -> anyhow::Result<()> {
         }
         Some(_) => {}
         None => note_records(session, domain.host()).await,
+    }
+    if session.format == Format::Table {
+        // Only a hint: the domain was added.
+        let all = session.client.send(call::list_domains(&AppQuery::of(&app))).await.unwrap_or_default();
+        let new = all.iter().find(|one| one.domain == domain.to_string());
+        if new.is_some_and(|new| new.certificate.certificate == CertificateState::Waits) {
+            output::note("HTTPS does not work yet: its certificate is being ordered; see `pontoon domain list`");
+        }
     }
     Ok(())
 }
