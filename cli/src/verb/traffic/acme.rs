@@ -146,7 +146,7 @@ pub(super) fn state(one: &NamedCertificate) -> String {
     };
     match one.certificate {
         CertificateState::Uploaded => format!("uploaded{}", ends()),
-        CertificateState::Ordered => format!("ordered{}", ends()),
+        CertificateState::Ordered => format!("issued{}", ends()),
         CertificateState::Waits if one.error.is_some() => "none yet: order failed".to_owned(),
         CertificateState::Waits => "being ordered".to_owned(),
         CertificateState::Wildcard => "none: upload one (`pontoon cert create`)".to_owned(),
@@ -208,7 +208,7 @@ mod tests {
             except:     x.a.b
 
             HOST    CERTIFICATE                                NEXT ORDER   LAST ERROR
-            a.b     ordered, expires in 60d                    in 10m       -
+            a.b     issued, expires in 60d                     in 10m       -
             b.b     none yet: order failed                     in 10m       port 80 cannot be reached
             *.c.b   none: upload one (`pontoon cert create`)   -            -
             d.b     uploaded, expires in 9d                    -            -
