@@ -112,11 +112,11 @@ impl Terminals {
                 let TerminalRequest { servo, command, terminal, ends_servo, .. } = request;
                 match self.runtime.enter(Entry { servo, command, terminal, ends_servo }).await {
                     Ok(entered) => {
-                        tracing::info!(%servo, "a terminal session was opened");
+                        tracing::debug!(%servo, "a terminal session was opened");
                         // If the client has already connected again, that connection counts.
                         let _ = connections.try_send(connection);
                         session::run(entered, accepted, PATIENCE).await;
-                        tracing::info!(%servo, "a terminal session was closed");
+                        tracing::debug!(%servo, "a terminal session was closed");
                         return;
                     }
                     Err(error) => (connection, error.to_string()),
