@@ -13,6 +13,7 @@ initialize() {
         initdb --pgdata "$PGDATA.new" --username postgres --auth trust --data-checksums --no-instructions
         echo "include '/tmp/pontoon.conf'" >>"$PGDATA.new/postgresql.conf"
         printf '%s\n' 'local all all trust' 'host all,replication all all scram-sha-256' >"$PGDATA.new/pg_hba.conf"
+        sync "$PGDATA.new"/{postgresql,pg_hba}.conf
     fi
     mv "$PGDATA.new" "$PGDATA"
     sync /data
