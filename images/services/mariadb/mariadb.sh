@@ -24,8 +24,9 @@ serve() { # DATA_FOLDER OPTION...
     if [ ! -d "$folder" ]; then
         rm -rf "$folder.new"
         mariadb-install-db --no-defaults --datadir="$folder.new" --skip-test-db --skip-name-resolve >/dev/null
+        sync --file-system "$folder.new"
         mv "$folder.new" "$folder"
-        sync --file-system "$folder"
+        sync "${folder%/*}"
     fi
     # The default of 16M would refuse larger rows.
     printf '%s\n' '[mariadbd]' "innodb_buffer_pool_size = $(($(memory_mb) / 3))M" 'max_allowed_packet = 64M' >/tmp/my.cnf

@@ -74,5 +74,8 @@ case $1 in
         exit $status
         ;;
     dump) dump ;;
-    restore) if cmp --silent --bytes 8 "$PONTOON_DUMP" <(echo XBSTCK01); then restore_files; else restore_sql; fi ;;
+    restore)
+        if cmp --silent --bytes 8 "$PONTOON_DUMP" <(echo XBSTCK01); then restore_files; else restore_sql; fi
+        sync --file-system /data
+        ;;
 esac

@@ -82,5 +82,6 @@ case $1 in
         kill $!
         wait $!
         rm /data/dump.rdb
+        sync --file-system /data
         ;;
 esac
