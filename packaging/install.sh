@@ -65,6 +65,8 @@ install_archive() { # FILE
         apt_install $helpers
     fi
     (umask 022 && tar -C /usr/local --strip-components=1 --no-overwrite-dir --no-same-owner -xzf "$1")
+    # As dpkg does for a package.
+    sync -f /usr/local/bin/pontoon
     systemd-sysusers pontoon.conf
     systemd-tmpfiles --create pontoon.conf
     systemctl daemon-reload

@@ -59,6 +59,7 @@ install)
     program=$3
     trap 'rm -rf "$folder" "$program.new" "$program.former"' EXIT
     cp -p "$3" "$3.former"
+    sync "$3.former"
     if [ "$2" = package ]; then
         chmod 755 "$folder"
         cat >"$folder/pontoon.deb"
@@ -67,6 +68,7 @@ install)
     else
         cat >"$3.new"
         chmod 755 "$3.new"
+        sync "$3.new"
         case $("$3.new" --version </dev/null) in
         "pontoon "*) mv "$3.new" "$3" ;;
         *) echo "the new program does not run here" >&2 && exit 1 ;;
