@@ -127,12 +127,16 @@ impl Database {
         until(&format!("the clients in {sites:?} to be served"), PATIENCE, || self.ledger.all_served(sites, since))
     }
 
-    /// Like [`Database::until_served`] for all sites, whose servos may have been replaced.
-    pub fn until_served_everywhere(&self) -> Result<()> {
+    /// Like [`Database::until_served`], but their servos may have been replaced.
+    pub fn until_served_by_any_servo(&self, sites: &[Site]) -> Result<()> {
         let since = Instant::now();
-        until("all clients to be served", PATIENCE, || {
-            self.ledger.all_served(&Site::THREE, since).or_else(|waiting| self.find_apps().and(Err(waiting)))
+        until(&format!("the clients in {sites:?} to be served"), PATIENCE, || {
+            self.ledger.all_served(sites, since).or_else(|waiting| self.find_apps().and(Err(waiting)))
         })
+    }
+
+    pub fn until_served_everywhere(&self) -> Result<()> {
+        self.until_served_by_any_servo(&Site::THREE)
     }
 
     /// Waits for a primary with all its standbys, and until all clients are served.

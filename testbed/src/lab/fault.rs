@@ -121,8 +121,8 @@ impl Fault {
         let served = self.cause(scene)?;
         sleep(DURATION.saturating_sub(begun.elapsed()));
         match self {
-            // Its agent is paused meanwhile. On a busy machine that takes so long that the clients' servo is replaced.
-            Self::Wipe(_) => database.until_served_everywhere(),
+            // An agent is paused or cut off meanwhile. On a busy machine that takes so long that its clients' servo is replaced.
+            Self::Wipe(_) | Self::LaggingStandby => database.until_served_by_any_servo(&served),
             _ => database.until_served(&served),
         }?;
         let coped = Instant::now();
