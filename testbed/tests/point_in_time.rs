@@ -130,7 +130,9 @@ fn a_database_is_restored_to_a_time_forked_and_brought_back_after_destroy() -> R
     let cluster = Cluster::start(Options::docker())?;
     let writer = create(&cluster, &[])?;
     sql(&cluster, "db", "ALTER SYSTEM SET max_connections = 150")?;
-    // As after a failover, the server goes on with a new timeline and without its slot.
+    // As after a failover, the server goes on with a new timeline and without its slot. It keeps old segments, as members do.
+    sql(&cluster, "db", "ALTER SYSTEM SET wal_keep_size = '512MB'")?;
+    sql(&cluster, "db", "SELECT pg_reload_conf(), pg_switch_wal()")?;
     sql(&cluster, "db", "ALTER SYSTEM SET restore_command = 'false'")?;
     sql(&cluster, "db", "\\! touch /data/postgres/recovery.signal")?;
     sql(&cluster, "db", "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")?;
