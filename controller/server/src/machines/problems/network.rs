@@ -98,7 +98,9 @@ fn plain_between_sites(hosts: &[&Host], balancers: &[(&str, &SiteName)], graph: 
         names.join(", ")
     );
     let problem = Problem::new(Warning, Kind::PlainBetweenSites, Problem::CLUSTER, message);
-    (!names.is_empty()).then(|| problem.next_step("upgrade them and all controllers: `pontoon upgrade`"))
+    // Below feature level 5, the state has no place for what an upgraded host reports.
+    let step = "upgrade them and all controllers: `pontoon upgrade`; if that is done, `pontoon upgrade --finalize`";
+    (!names.is_empty()).then(|| problem.next_step(step))
 }
 
 #[cfg(test)]
