@@ -13,9 +13,8 @@ fn cuts_delays_and_power_loss_are_real_and_deleted_rows_are_noticed() -> Result<
         return Ok(());
     }
     Database::run(Options::default(), 1, |database| {
-        let (lab, machines, network) = (&database.lab, &database.lab.machines, database.lab.machines.network());
-        let server: Site =
-            serde_json::from_value(lab.json(&["service", "show", Database::NAME])?["service"]["host"].take())?;
+        let (machines, network) = (&database.lab.machines, database.lab.machines.network());
+        let server = database.single_server()?;
 
         network.drop_connections(Site::A, Site::B)?;
         ensure!(machines.round_trip(Site::A, Site::B).is_err() && machines.round_trip(Site::B, Site::A).is_ok());

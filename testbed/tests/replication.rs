@@ -239,8 +239,7 @@ fn a_rotation_keeps_replication_and_fails_if_the_roles_cannot_be_updated() -> Re
 fn a_single_server_starts_after_a_power_loss_right_after_its_creation() -> Result<()> {
     in_lab(Options::default(), 1, |database| {
         let lab = &database.lab;
-        let server: Site =
-            serde_json::from_value(lab.json(&["db", "show", Database::NAME])?["service"]["host"].take())?;
+        let server = database.single_server()?;
         lab.machines.power_off(&[server])?;
         lab.machines.power_on(&[server])?;
         database.until_served_everywhere()?;

@@ -116,6 +116,12 @@ impl Database {
         Ok(())
     }
 
+    /// The site of a service without replicas.
+    pub fn single_server(&self) -> Result<Site> {
+        let shown = self.lab.json(&["service", "show", Self::NAME])?;
+        Site::deserialize(&shown["service"]["host"]).with_context(|| format!("no host in {shown}"))
+    }
+
     pub fn replication(&self) -> Result<Replication> {
         let shown = self.lab.json(&["service", "show", Self::NAME])?;
         Replication::deserialize(&shown["service"]["replication"]).with_context(|| format!("no members in {shown}"))
