@@ -125,8 +125,12 @@ async fn add(session: &Session, args: &DomainArgs) -> anyhow::Result<()> {
         // Only a hint: the domain was added.
         let all = session.client.send(call::list_domains(&AppQuery::of(&app))).await.unwrap_or_default();
         let new = all.iter().find(|one| one.domain == domain.to_string());
-        if new.is_some_and(|new| new.certificate.certificate == CertificateState::Waits) {
-            output::note("HTTPS does not work yet: its certificate is being ordered; see `pontoon domain list`");
+        if let Some(new) = new.filter(|new| new.certificate.certificate == CertificateState::Waits) {
+            let why = match new.certificate.error {
+                Some(_) => "the last order of its certificate has failed",
+                None => "its certificate is being ordered",
+            };
+            output::note(&format!("HTTPS does not work yet: {why}; see `pontoon domain list`"));
         }
     }
     Ok(())
