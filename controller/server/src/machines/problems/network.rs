@@ -13,6 +13,8 @@ use crate::machines::network::Graph;
 
 /// Machines that a message names.
 const MOST_NAMED: usize = 5;
+/// Below this feature level, the state cannot tell an upgraded host from an old one.
+const SERVO_IP_LEVEL: u32 = 5;
 
 pub(crate) fn all(state: &State, controllers: &[Controller], graph: &Graph) -> Vec<Problem> {
     let hosts: Vec<&Host> = state.hosts().filter(|host| host.state == HostState::Up).map(|host| &**host).collect();
@@ -20,7 +22,7 @@ pub(crate) fn all(state: &State, controllers: &[Controller], graph: &Graph) -> V
     let mut problems: Vec<_> = graph.stuck_controllers().map(not_voting).collect();
     problems.extend(sites_that_relay_the_quorum(controllers, graph));
     problems.extend(unreachable_servos(&hosts, graph));
-    problems.extend(plain_between_sites(&hosts, &balancers, graph));
+    problems.extend(plain_between_sites(&hosts, &balancers, graph, state.feature_level()));
     problems
 }
 
@@ -81,7 +83,7 @@ fn unreachable_servos(hosts: &[&Host], graph: &Graph) -> Vec<Problem> {
     hosts.iter().filter(|host| is_reached.get(host.name.as_str()) == Some(&false)).map(problem).collect()
 }
 
-fn plain_between_sites(hosts: &[&Host], balancers: &[(&str, &SiteName)], graph: &Graph) -> Option<Problem> {
+fn plain_between_sites(hosts: &[&Host], balancers: &[(&str, &SiteName)], graph: &Graph, level: u32) -> Option<Problem> {
     let old_hosts = hosts.iter().filter(|host| host.facts.servo_ip.is_none());
     let old_hosts = old_hosts.filter(|host| balancers.iter().any(|(_, site)| **site != host.site));
     let old_balancers = balancers.iter().filter(|(name, _)| graph.released_balancers.contains(*name));
@@ -98,8 +100,10 @@ fn plain_between_sites(hosts: &[&Host], balancers: &[(&str, &SiteName)], graph: 
         names.join(", ")
     );
     let problem = Problem::new(Warning, Kind::PlainBetweenSites, Problem::CLUSTER, message);
-    // Below feature level 5, the state has no place for what an upgraded host reports.
-    let step = "upgrade them and all controllers: `pontoon upgrade`; if that is done, `pontoon upgrade --finalize`";
+    let step = match level < SERVO_IP_LEVEL {
+        true => "upgrade them and all controllers: `pontoon upgrade`; if that is done, `pontoon upgrade --finalize`",
+        false => "upgrade them: `pontoon upgrade`",
+    };
     (!names.is_empty()).then(|| problem.next_step(step))
 }
 

@@ -108,12 +108,15 @@ fn released_machines_are_named_only_if_their_requests_can_cross_sites() {
     let (a, b) = ("a".parse().unwrap(), "b".parse().unwrap());
     let (old, new) = (host("h1", "a", false), host("h2", "a", true));
     let named = |hosts: &[&Host], balancers: &[_]| {
-        plain_between_sites(hosts, balancers, &graph)
+        plain_between_sites(hosts, balancers, &graph, 5)
             .map(|problem| problem.message.split_once(": ").unwrap().1.to_owned())
     };
     assert_eq!(named(&[&old, &new], &[("old", &a)]), None);
     assert_eq!(named(&[&new], &[("new", &b)]), None);
     assert_eq!(named(&[&old, &new], &[("old", &b), ("new", &a)]).unwrap(), "host h1, balancer old");
+
+    let step = |level| plain_between_sites(&[&old], &[("new", &b)], &graph, level).unwrap().next_step.unwrap();
+    assert!(step(4).contains("--finalize") && !step(5).contains("--finalize"));
 }
 
 #[test]
