@@ -1,11 +1,11 @@
-//! All three sites are destroyed, and the backup target is all that is left.
+//! Restores on the lab: after all three sites are destroyed, and just before they lose power.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use pontoon_testbed::cluster::PATIENCE;
-use pontoon_testbed::lab::{Database, Journal, Lab, Options};
+use pontoon_testbed::lab::{Database, Journal, Lab, Options, Site, images};
 use pontoon_testbed::{skip, until};
 
 /// The most that a database may lose.
@@ -46,4 +46,21 @@ fn apps_volumes_and_databases_come_back_from_the_backup_target_alone() -> Result
         ensure!(lost < MOST_LOST, "the database has lost the writes of {lost:?}");
         lab.ok(&["volume", "snapshot", "--app", Journal::NAME]).map(drop)
     })
+}
+
+#[test]
+fn a_restored_dump_survives_a_power_loss() -> Result<()> {
+    if !skip::lab_or_skip("a power loss after a restore") {
+        return Ok(());
+    }
+    let source = images::in_repository("testbed/tests/disaster");
+    let lab = Lab::start(&Options { sources: vec![source.clone()], ..Options::default() })?;
+    lab.ok(&["db", "create", &source.to_string_lossy(), "notes"])?;
+    until("a backup", PATIENCE, || lab.ok(&["db", "backup", "notes"]))?;
+    lab.ok(&["db", "restore", "notes", "--yes"])?;
+    lab.machines.power_off(&Site::THREE)?;
+    lab.machines.power_on(&Site::THREE)?;
+    let note = until("the restored file", 2 * PATIENCE, || lab.ok(&["exec", "--app", "notes", "cat /data/note"]))?;
+    ensure!(note.trim() == "restored", "the file has {note:?}");
+    Ok(())
 }

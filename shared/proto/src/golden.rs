@@ -590,6 +590,7 @@ fn copies_of_volumes(text: &mut String) {
         Transfer::Import { folder: folder(), to_servo_user: true, outside_links: true },
         Transfer::ReceiveUpdate { folders: folders(), id: 2, from: name("a"), bytes: 9, seal: Some(4) },
         Transfer::Seal { folders: folders(), number: Some(4) },
+        Transfer::Sync { folders: folders() },
     ]);
     let leases = [Purpose::GrantLeases { app: app() }, Purpose::AskLease { from: name("b"), folders: folders() }];
     let dump =

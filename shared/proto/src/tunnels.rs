@@ -157,7 +157,7 @@ pub enum Transfer {
     /// the latter holds.
     Seal {
         folders: Folders,
-        /// Lets the caller still send updates, until somebody seals the copy with a higher number.
+        /// Lets the caller still send updates, until somebody seals the copy with a higher number or with none.
         #[since(6)]
         number: Option<u64>,
     },
@@ -167,6 +167,10 @@ pub enum Transfer {
         /// Gives all files to the user of servos, unlike with an app's own image.
         to_servo_user: bool,
         outside_links: bool,
+    },
+    /// Flushes what a servo has written into these folders to the disk. Needs an agent of feature level 6.
+    Sync {
+        folders: Folders,
     },
 }
 

@@ -119,6 +119,7 @@ impl Volumes {
                 let roots = [(String::new(), self.path(&folder)?)].into();
                 folder::create_all(&roots, |new| import.unpack(pipe, &new[""]))?;
             }
+            Transfer::Sync { folders } => self.paths(&folders)?.values().try_for_each(|root| folder::sync(root))?,
         }
         out.flush()
     }

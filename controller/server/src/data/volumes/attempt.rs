@@ -180,7 +180,7 @@ impl Attempt<'_> {
         let release = self.copier.feed.look(|state| state.live_release(self.app).cloned());
         let names: BTreeSet<String> =
             release.iter().flat_map(|release| release.settings.volumes.keys().cloned()).collect();
-        self.reserve(host, &(&names | &[Location::DUMP.to_owned()].into())).await?;
+        let folders = self.reserve(host, &(&names | &[Location::DUMP.to_owned()].into())).await?;
         let store = Transfer::Store { folder: self.folder(Location::DUMP), decompress: true };
         send_to_host(dump, self.copier.tunnels.open(host, store).await?).await?;
         self.step(TaskStep::Load(host.clone())).await?;
@@ -198,6 +198,10 @@ impl Attempt<'_> {
             }
         };
         self.until("loading the dump", LOAD_TIMEOUT, ended).await?.map_err(io::Error::other)?;
+        // Older agents cannot do this, so the scripts of the built-in services sync too.
+        if self.copier.feed.look(|state| state.host(host).is_some_and(|host| host.has_level_6())) {
+            drain(self.copier.tunnels.open(host, Transfer::Sync { folders }).await?.into_bytes()).await?;
+        }
         Ok(names)
     }
 
