@@ -144,4 +144,7 @@ async fn only_the_holder_of_the_newest_seal_can_still_update_a_copy() {
     assert_eq!(listing(&replica.volume(2)), listing(&source.volume(1)));
     seal(21).await;
     assert!(is_refused(Some(20)).await);
+
+    replica.output(Transfer::Seal { folders: folders(2), number: None }).await.unwrap();
+    assert!(is_refused(Some(21)).await);
 }

@@ -169,9 +169,8 @@ impl Receiver {
         folder.join(SOURCE).exists().then_some(()).ok_or_else(gone)?;
         // An empty file needs no room on the disk.
         File::create(folder.join(SEALED))?;
-        if let Some(number) = number {
-            File::create(folder.join(format!("{SEAL}{number}")))?;
-        }
+        // A leader of version 0.3 sends no number, and must shut out an earlier attempt too.
+        File::create(folder.join(format!("{SEAL}{}", number.unwrap_or(u64::MAX))))?;
         file::sync_folder(&folder)?;
         fenced()?;
         matches!(Self::lock(roots)?.settle()?, CopyState::Has { .. }).then_some(()).ok_or_else(gone)
