@@ -35,6 +35,30 @@ fn from_0_3() -> Result<()> {
     upgrade_from(Version { name: "0.3", commit: "83b32897", level: 5, replicates: true })
 }
 
+#[test]
+fn from_0_3_a_host_that_returns_keeps_its_writes_before_the_level_rises() -> Result<()> {
+    if !skip::lab_or_skip("a failover during an upgrade") {
+        return Ok(());
+    }
+    let installed = Some(Installed::everywhere(binary::released("0.3")?));
+    Journal::run(Options { installed, ..Options::default() }, |journal| {
+        let (lab, (own, replica)) = (&journal.lab, journal.sites()?);
+        let third = Site::THREE.into_iter().find(|site| ![own, replica].contains(site)).context("no third site")?;
+        lab.upgrade(third, Role::Controller)?;
+        lab.move_leader(third)?;
+        journal.fail_over_by_short_cut().context("with only the leader upgraded")?;
+
+        [own, replica].into_iter().try_for_each(|site| lab.upgrade(site, Role::Controller))?;
+        Site::THREE.into_iter().try_for_each(|site| lab.upgrade(site, Role::Agent))?;
+        journal.until_updated()?;
+        lab.move_leader(journal.sites()?.1)?;
+        let lost = journal.fail_over_by_short_cut()?;
+        ensure!(lost.is_zero(), "lost the writes of {lost:?}");
+        ensure!(lab.json(&["status"])?["feature_level"] == 5);
+        Ok(())
+    })
+}
+
 fn upgrade_from(version: Version) -> Result<()> {
     if !skip::lab_or_skip("an upgrade from a released version") {
         return Ok(());

@@ -57,17 +57,9 @@ fn the_app_leaves_a_site_that_is_killed_or_cut_off_and_never_runs_twice() -> Res
 #[test]
 fn a_short_cut_loses_no_write() -> Result<()> {
     in_lab(Options::default(), |journal| {
-        let (lab, (own, replica)) = (&journal.lab, journal.sites()?);
-        lab.move_leader(replica)?;
-        lab.cut_off(own)?;
-        until("a failover to begin", PATIENCE, || {
-            let data = journal.data()?;
-            ensure!(data.task.as_ref().is_some_and(|task| task.halted), "{data:?}");
-            Ok(())
-        })?;
-        lab.heal()?;
-        journal.until_left(own)?;
-        let (lost, status) = (journal.check()?, lab.run(&["status"])?.stdout);
+        let lab = &journal.lab;
+        lab.move_leader(journal.sites()?.1)?;
+        let (lost, status) = (journal.fail_over_by_short_cut()?, lab.run(&["status"])?.stdout);
         ensure!(lost.is_zero() && !status.contains("lacks what it wrote"), "lost the writes of {lost:?}: {status}");
         Ok(())
     })

@@ -99,8 +99,8 @@ pub const REVISIONS: u32 = 5;
 /// From this level on each cluster has its own place in a backup target, and checks what is stored there.
 pub const BACKUP_WRITERS: u32 = 6;
 
-/// From this level on a failover takes the last changes of a host that returns meanwhile, and gives way to a restore until it has reached
-/// the replica.
+/// From this level on a failover records that it has the last changes of a host that has returned, and gives way to a restore until it has
+/// reached the replica.
 pub const CAREFUL_FAILOVER: u32 = 6;
 
 /// From this level on the reports of members have notes.

@@ -110,6 +110,20 @@ impl Journal {
         self.until_served().map(drop)
     }
 
+    /// Cuts off the site of the volume only until its failover has begun. Returns what [`Self::check`] finds after that failover.
+    pub fn fail_over_by_short_cut(&self) -> Result<Duration> {
+        let (own, _) = self.sites()?;
+        self.lab.cut_off(own)?;
+        until("a failover to begin", PATIENCE, || {
+            let data = self.data()?;
+            ensure!(data.task.as_ref().is_some_and(|task| task.halted), "{data:?}");
+            Ok(())
+        })?;
+        self.lab.heal()?;
+        self.until_left(own)?;
+        self.check()
+    }
+
     /// In the order of their acknowledgements.
     pub fn written(&self) -> Vec<Written> {
         self.writers.written()

@@ -120,16 +120,24 @@ impl Attempt<'_> {
             return self.hand_over(copy).await;
         }
         // Attempts count up, and each has two numbers: one under which it may send the last changes, and one that ends that.
-        let seal = (state.feature_level() >= level::CAREFUL_FAILOVER).then_some(2 * self.number);
-        let copy = Copy { seal, ..copy };
-        let sealing = self.copier.seal(&copy).await?;
+        let mut copy = Copy { seal: Some(2 * self.number), ..copy };
+        let is_finalized = state.feature_level() >= level::CAREFUL_FAILOVER;
+        let sealing = match self.copier.seal(&copy).await {
+            // The replica's agent may be connected to a controller of version 0.3, which refuses a number.
+            Err(_) if !is_finalized => {
+                copy.seal = None;
+                self.copier.seal(&copy).await?
+            }
+            sealing => sealing?,
+        };
         let is_leased = replica.fenced || how == Takeover::Automatic;
         let lease_end = Instant::now() + if is_leased { Replica::LEASE + LEASE_MARGIN } else { Duration::ZERO };
         tokio::try_join!(until_ended(sealing), self.halt())?;
         // Whoever forces a failover from a host that is up does not want its last changes.
         let wants_changes = how == Takeover::Automatic || !state.host_is(&row.host, HostState::Up);
-        if let Some(seal) = seal.filter(|_| wants_changes) {
-            if self.catch_up_replica(&copy, lease_end).await {
+        if let Some(seal) = copy.seal.filter(|_| wants_changes) {
+            let has_caught_up = self.catch_up_replica(&copy, lease_end).await;
+            if has_caught_up && is_finalized {
                 self.step(TaskStep::CaughtUp).await?;
             }
             until_ended(self.copier.seal(&Copy { seal: Some(seal + 1), ..copy }).await?).await?;
