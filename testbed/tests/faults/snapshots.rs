@@ -33,6 +33,14 @@ const POLL_INTERVAL: Duration = Duration::from_micros(500);
 
 fn compacting() -> Result<(Controllers, Workload)> {
     let controllers = Controllers::start(&Kind { config: CONFIG.into(), ..Kind::of(3) })?;
+    // Not within the wait for a snapshot: on a busy machine, these writes take most of its time.
+    for app in 0..FILL_APPS {
+        until("an app to be created", PATIENCE, || {
+            let (status, body) = controllers.change(0, create_app(format!("fill-{app}")))?;
+            ensure!(matches!(status, 200..300 | 409), "{status}: {body}");
+            Ok(())
+        })?;
+    }
     let workload = Workload::start(&controllers)?;
     Ok((controllers, workload))
 }
@@ -199,9 +207,6 @@ fn fill(stop: &AtomicBool, rest: &[String], token: &str) -> Result<()> {
             }
         }
     };
-    for app in 0..FILL_APPS {
-        send(create_app(format!("fill-{app}")).request());
-    }
     for round in 0_u64.. {
         for first in (0..FILL_APPS).step_by(APPS_PER_REQUEST) {
             if stop.load(Ordering::Relaxed) {
