@@ -59,6 +59,14 @@ impl DataCopy {
 
 /// A next step for an app that cannot use its volumes.
 pub fn advice(state: &State, app: &AppName) -> String {
+    match state.replicated(app) {
+        Some(_) => format!("`pontoon db show {app}` says whether another member can take over"),
+        None => advice_without_members(state, app),
+    }
+}
+
+/// The same for an app that has no members, or has lost all of them.
+pub(crate) fn advice_without_members(state: &State, app: &AppName) -> String {
     match state.volumes_of(app).and_then(|row| newest_copy(state, row)) {
         Some(copy) => format!("`{}` continues on its newest copy", copy.command(state, app)),
         None => "there is no copy to restore".to_owned(),

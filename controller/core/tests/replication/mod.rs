@@ -117,6 +117,21 @@ fn a_primary_is_left_alone_while_no_election_could_end() {
 }
 
 #[test]
+fn no_restore_is_advised_while_a_member_has_newer_data() {
+    let mut cluster = settled(&THREE_SITES);
+    cluster.world.silent = vec![name(&primary(&cluster)), name(&standbys(&cluster)[0])];
+    cluster.run(20);
+    let failover = VolumeAction::UseReplica { how: Default::default(), synced_at: None };
+    for action in [VolumeAction::Snapshot, failover] {
+        refused(
+            cluster.world.apply(StartVolumeTask::new(name("db"), action)),
+            RejectedKind::Conflict,
+            "another member",
+        );
+    }
+}
+
+#[test]
 fn the_last_member_waits_until_it_is_forced() {
     let mut cluster = settled(&THREE_SITES);
     let (last, kept) = cluster.members().standbys().next().map(|(id, member)| (id, member.clone())).unwrap();

@@ -195,7 +195,7 @@ impl<'a> Members<'a> {
         best.map(|(id, _)| id).ok_or_else(|| {
             Rejected::conflict(format!(
                 "no member of {app} can run; `pontoon db show {app}` says why. If their data is lost, {}",
-                recovery::advice(self.state, app)
+                recovery::advice_without_members(self.state, app)
             ))
         })
     }
