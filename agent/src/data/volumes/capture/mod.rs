@@ -14,7 +14,7 @@ use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 pub(super) use view::{CHANGED, Content, Entry, Kind, Stamp, View};
 
@@ -40,13 +40,14 @@ pub(super) type Pause<'a> = dyn Fn(&mut dyn FnMut() -> io::Result<()>) -> io::Re
 struct Flushed(i64, i64);
 
 impl Flushed {
-    fn now(roots: &Roots) -> io::Result<Self> {
-        let now = (SystemTime::now() - TICK).duration_since(UNIX_EPOCH).unwrap_or_default();
+    fn now(Capture { roots, scratch }: &Capture<'_>) -> io::Result<Self> {
+        // By the file system's clock. If ours were ahead of it, as it can be with NFS, new writes would pass for old ones.
+        let now = tempfile::tempfile_in(scratch)?.metadata()?;
         // `walk` reports a missing folder.
         for folder in roots.values().filter_map(|folder| File::open(folder).ok()) {
             rustix::fs::syncfs(folder)?;
         }
-        Ok(Self(now.as_secs().cast_signed(), now.subsec_nanos().into()))
+        Ok(Self(now.ctime(), now.ctime_nsec()))
     }
 
     /// `None` if the file may change without getting another stamp.
@@ -67,7 +68,7 @@ pub(super) struct Capture<'a> {
 impl Capture<'_> {
     /// A view that is exact if nothing writes.
     pub(super) fn rough(&self) -> io::Result<View> {
-        let flushed = Flushed::now(self.roots)?;
+        let flushed = Flushed::now(self)?;
         self.list(None, |item| Ok((flushed.stamp(&item.metadata), None)))
     }
 
@@ -79,7 +80,7 @@ impl Capture<'_> {
         pause: &Pause<'_>,
         mut sink: impl FnMut(View) -> io::Result<()>,
     ) -> io::Result<()> {
-        let (began, mut holds, is_idle) = (Flushed::now(self.roots)?, Holds::default(), Cell::new(true));
+        let (began, mut holds, is_idle) = (Flushed::now(self)?, Holds::default(), Cell::new(true));
         let noted = |stamp: Option<Stamp>| {
             is_idle.set(is_idle.get() && stamp.is_some());
             (stamp, None)
@@ -96,7 +97,7 @@ impl Capture<'_> {
             }
         }
 
-        let (mut staging, flushed) = (Staging::new(self.scratch)?, Flushed::now(self.roots)?);
+        let (mut staging, flushed) = (Staging::new(self.scratch)?, Flushed::now(self)?);
         let mut is_unchanged = since.is_none() && notes.is_exact();
         for (name, folder) in self.roots {
             let is_whole = walk(folder, name, &mut |item| {

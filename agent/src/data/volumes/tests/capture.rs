@@ -41,6 +41,20 @@ fn the_result_is_the_state_during_the_pause_and_an_idle_app_is_not_paused() {
 }
 
 #[test]
+fn a_clock_that_differs_from_the_file_systems_changes_nothing() {
+    for offset in ["+40s", "-40s"] {
+        let output = std::process::Command::new("faketime")
+            .args(["-f", offset])
+            .arg(std::env::current_exe().unwrap())
+            .arg("the_result_is_the_state_during_the_pause")
+            .envs([("NO_FAKE_STAT", "1"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")])
+            .output()
+            .expect("`make setup` installs faketime");
+        assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{offset}: {output:?}");
+    }
+}
+
+#[test]
 fn a_first_view_can_lack_old_files_and_a_whole_one_follows() {
     for (during, pauses, last) in [("true", 0, 2), ("echo 2 >new", 1, 3)] {
         let (host, paused, mut sizes) = (Host::with("echo 1 >old"), Cell::new(0), Vec::new());
