@@ -4,13 +4,13 @@
 //! those copies are brought up to date and all files are listed. That second view differs little from the first, and needs no file that the
 //! app can still change.
 
+mod flushed;
 mod sqlite;
 mod staging;
 mod view;
 
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -21,6 +21,7 @@ pub(super) use view::{CHANGED, Content, Entry, Kind, Stamp, View};
 use super::Roots;
 use super::records::Records;
 use super::walk::{Item, walk};
+use flushed::Flushed;
 use sqlite::Holds;
 use staging::Staging;
 
@@ -33,31 +34,6 @@ const PAUSES: u32 = 3;
 
 /// Runs its argument while nothing writes. Fails with [`io::ErrorKind::Interrupted`] if something may have.
 pub(super) type Pause<'a> = dyn Fn(&mut dyn FnMut() -> io::Result<()>) -> io::Result<()> + 'a;
-
-/// The time at which all files were flushed. Each later write gives its file a later time, also one through mmap, which does so only if its
-/// page is clean.
-#[derive(Clone, Copy)]
-struct Flushed(i64, i64);
-
-impl Flushed {
-    fn now(Capture { roots, scratch }: &Capture<'_>) -> io::Result<Self> {
-        // By the file system's clock. If ours were ahead of it, as it can be with NFS, new writes would pass for old ones.
-        let now = tempfile::tempfile_in(scratch)?.metadata()?;
-        // `walk` reports a missing folder.
-        for folder in roots.values().filter_map(|folder| File::open(folder).ok()) {
-            rustix::fs::syncfs(folder)?;
-        }
-        Ok(Self(now.ctime(), now.ctime_nsec()))
-    }
-
-    /// `None` if the file may change without getting another stamp.
-    fn stamp(self, metadata: &Metadata) -> Option<Stamp> {
-        let (seconds, nanoseconds) = (metadata.ctime(), metadata.ctime_nsec());
-        // Some file systems have only seconds.
-        let latest = (seconds + i64::from(nanoseconds == 0), nanoseconds);
-        (latest < (self.0, self.1)).then(|| Stamp::of(metadata))
-    }
-}
 
 pub(super) struct Capture<'a> {
     pub(super) roots: &'a Roots,
