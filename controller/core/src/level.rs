@@ -93,6 +93,9 @@ pub(crate) const WAKING_RELEASES: u32 = 5;
 /// From this level on there are accounts, and the dashboard can have an address.
 pub const ACCOUNTS: u32 = 5;
 
+/// From this level on the state can tell a host that encrypts requests to its servos from an older one.
+pub const SERVO_IPS: u32 = 5;
+
 /// Changes that are refused if somebody else came first.
 pub const REVISIONS: u32 = 5;
 

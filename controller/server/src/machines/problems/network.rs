@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pontoon_api::Controller;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
-use pontoon_core::State;
+use pontoon_core::{State, level};
 use pontoon_model::{Host, HostState, MachineRole, SiteName};
 
 use super::controllers::is_voter;
@@ -13,8 +13,6 @@ use crate::machines::network::Graph;
 
 /// Machines that a message names.
 const MOST_NAMED: usize = 5;
-/// Below this feature level, the state cannot tell an upgraded host from an old one.
-const SERVO_IP_LEVEL: u32 = 5;
 
 pub(crate) fn all(state: &State, controllers: &[Controller], graph: &Graph) -> Vec<Problem> {
     let hosts: Vec<&Host> = state.hosts().filter(|host| host.state == HostState::Up).map(|host| &**host).collect();
@@ -100,7 +98,7 @@ fn plain_between_sites(hosts: &[&Host], balancers: &[(&str, &SiteName)], graph: 
         names.join(", ")
     );
     let problem = Problem::new(Warning, Kind::PlainBetweenSites, Problem::CLUSTER, message);
-    let step = match level < SERVO_IP_LEVEL {
+    let step = match level < level::SERVO_IPS {
         true => "upgrade them and all controllers: `pontoon upgrade`; if that is done, `pontoon upgrade --finalize`",
         false => "upgrade them: `pontoon upgrade`",
     };
