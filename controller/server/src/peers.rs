@@ -155,6 +155,14 @@ pub(crate) async fn release_storage_all(from: ControllerId, others: &[Peer]) -> 
     ask_all(others, ask).await.into_iter().flatten().collect()
 }
 
+/// Whether one of `others` answers that it does not support this feature level.
+pub(crate) async fn any_is_below(level: u32, from: ControllerId, others: &[Peer]) -> bool {
+    let ask = |mut client: PeersClient<Link>, _| async move {
+        Ok(client.describe(DescribeRequest { from }).await?.into_inner().feature_level)
+    };
+    ask_all(others, ask).await.into_iter().any(|supported| supported < level)
+}
+
 /// The Raft timing of `others`.
 pub(crate) async fn measure_all(from: ControllerId, others: &[Peer]) -> Vec<(ControllerId, MeasuredReply)> {
     let ask = |mut client: PeersClient<Link>, id| async move {

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::attempt::Attempt;
 use super::task::POLL;
 use super::{ATTEMPTS, Copier, RETRY};
+use crate::peers;
 use crate::sessions::send_to_host;
 
 /// A move stops its app once a pass has been this quick, or after this many.
@@ -77,9 +78,17 @@ impl Copier {
     }
 
     /// Returns once the copy grants no more leases. The tunnel ends when the copy can be used.
-    async fn seal(&self, copy: &Copy<'_>) -> io::Result<Tunnel> {
-        let mut tunnel =
-            self.tunnels.open(copy.host, Transfer::Seal { folders: copy.folders(), number: copy.seal }).await?;
+    ///
+    /// If the copy's agent may be connected to a controller of version 0.3, which refuses a seal with a number, the copy loses its number.
+    async fn seal(&self, copy: &mut Copy<'_>) -> io::Result<Tunnel> {
+        let (host, folders) = (copy.host, copy.folders());
+        let open = |number| self.tunnels.open(host, Transfer::Seal { folders: folders.clone(), number });
+        let mut opened = open(copy.seal).await;
+        if opened.is_err() && peers::any_is_below(level::CAREFUL_FAILOVER, self.own, &self.peers.others()).await {
+            copy.seal = None;
+            opened = open(None).await;
+        }
+        let mut tunnel = opened?;
         timeout(STALL_TIMEOUT, tunnel.receiver.data()).await??;
         Ok(tunnel)
     }
@@ -90,6 +99,16 @@ async fn until_ended(tunnel: Tunnel) -> io::Result<()> {
 }
 
 impl Attempt<'_> {
+    /// Attempts count up, and each has two numbers: this one, under which it may send the last changes, and the next, which ends that.
+    fn first_seal(&self) -> u64 {
+        2 * self.number
+    }
+
+    async fn seal_for_use(&self, copy: &mut Copy<'_>) -> io::Result<()> {
+        copy.seal = Some(self.first_seal() + 1);
+        until_ended(self.copier.seal(copy).await?).await
+    }
+
     /// Copies while the app runs, and stops it for the last difference.
     pub(super) async fn hand_over(&self, mut copy: Copy<'_>) -> io::Result<TaskStep> {
         let update = async |copy: &Copy<'_>, reading| {
@@ -107,7 +126,7 @@ impl Attempt<'_> {
         }
         self.halt().await?;
         update(&copy, Reading::Stopped).await?;
-        until_ended(self.copier.seal(&copy).await?).await?;
+        self.seal_for_use(&mut copy).await?;
         Ok(TaskStep::Copied(copy.row.volumes.keys().cloned().collect()))
     }
 
@@ -119,28 +138,19 @@ impl Attempt<'_> {
         if how == Takeover::Planned {
             return self.hand_over(copy).await;
         }
-        // Attempts count up, and each has two numbers: one under which it may send the last changes, and one that ends that.
-        let mut copy = Copy { seal: Some(2 * self.number), ..copy };
-        let is_finalized = state.feature_level() >= level::CAREFUL_FAILOVER;
-        let sealing = match self.copier.seal(&copy).await {
-            // The replica's agent may be connected to a controller of version 0.3, which refuses a number.
-            Err(_) if !is_finalized => {
-                copy.seal = None;
-                self.copier.seal(&copy).await?
-            }
-            sealing => sealing?,
-        };
+        let mut copy = Copy { seal: Some(self.first_seal()), ..copy };
+        let sealing = self.copier.seal(&mut copy).await?;
         let is_leased = replica.fenced || how == Takeover::Automatic;
         let lease_end = Instant::now() + if is_leased { Replica::LEASE + LEASE_MARGIN } else { Duration::ZERO };
         tokio::try_join!(until_ended(sealing), self.halt())?;
         // Whoever forces a failover from a host that is up does not want its last changes.
         let wants_changes = how == Takeover::Automatic || !state.host_is(&row.host, HostState::Up);
-        if let Some(seal) = copy.seal.filter(|_| wants_changes) {
+        if wants_changes && copy.seal.is_some() {
             let has_caught_up = self.catch_up_replica(&copy, lease_end).await;
-            if has_caught_up && is_finalized {
+            if has_caught_up && state.feature_level() >= level::CAREFUL_FAILOVER {
                 self.step(TaskStep::CaughtUp).await?;
             }
-            until_ended(self.copier.seal(&Copy { seal: Some(seal + 1), ..copy }).await?).await?;
+            self.seal_for_use(&mut copy).await?;
         }
         sleep_until(lease_end).await;
         Ok(TaskStep::Copied(row.volumes.keys().cloned().collect()))
