@@ -476,6 +476,22 @@ async fn a_restarted_agent_starts_missing_servos_without_a_controller() {
 }
 
 #[tokio::test]
+async fn a_stop_that_fails_is_tried_again_after_a_pause() {
+    let scene = Scene::new("21590-21599").await;
+    scene.controller.assign(vec![scene.servo(1)], vec![]);
+    scene.controller.until_servo(1, "ready").await;
+    scene.engine.fail_stops(2);
+    let began = std::time::Instant::now();
+    scene.controller.assign(vec![], vec![]);
+    until("it is removed", || match scene.engine.calls() {
+        calls if calls == ["start s1", "stop s1", "stop s1", "stop s1", "remove s1"] => Ok(()),
+        calls => Err(format!("{calls:?}")),
+    })
+    .await;
+    assert!(began.elapsed() >= Duration::from_secs(2), "three tries took only {:?}", began.elapsed());
+}
+
+#[tokio::test]
 async fn nothing_is_removed_before_the_first_assignment() {
     let mut scene = Scene::new("21100-21109").await;
     scene.controller.assign(vec![scene.servo(1)], vec![]);

@@ -34,6 +34,7 @@ struct Inner {
     servos: BTreeMap<ServoId, FakeServo>,
     watchers: Vec<mpsc::Sender<RuntimeEvent>>,
     calls: Vec<String>,
+    failing_stops: u32,
     storage: Option<PathBuf>,
     written: BTreeMap<ServoId, MemoryBytes>,
     endpoints: watch::Sender<Arc<[Endpoint]>>,
@@ -82,6 +83,11 @@ impl FakeRuntime {
     /// Simulates that the base image of a runtime is missing. Building it lasts until this is called with `None`.
     pub fn set_missing_image(&self, of: Option<pontoon_model::Runtime>) {
         self.inner().missing_image.send_replace(of);
+    }
+
+    /// Makes the next stops fail at once, as they do while Docker is down.
+    pub fn fail_stops(&self, count: u32) {
+        self.inner().failing_stops = count;
     }
 
     /// The same servos, on a host that has another address now.
@@ -216,6 +222,11 @@ impl Runtime for FakeRuntime {
 
     fn stop(&self, servo: ServoId, _grace: Duration) -> BoxFuture<'_, Result<(), RuntimeError>> {
         self.inner().calls.push(format!("stop {servo}"));
+        if self.inner().failing_stops > 0 {
+            self.inner().failing_stops -= 1;
+            let error = RuntimeError::Unreachable { runtime: self.kind(), why: "it is down".into() };
+            return Box::pin(std::future::ready(Err(error)));
+        }
         self.end(servo, FoundState::Ended { code: Some(143), out_of_memory: false });
         Box::pin(async {
             tokio::time::sleep(STOP).await;

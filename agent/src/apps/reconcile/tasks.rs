@@ -24,6 +24,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Servos that are stopped in parallel. Mostly they wait for the grace period, but each needs a thread of the Docker
 /// engine.
 const STOPS_AT_ONCE: usize = 32;
+/// The reconciler repeats a stop as soon as it learns that it has failed, and while Docker is down each fails at once.
+const STOP_RETRY: Duration = Duration::from_secs(1);
 /// How long a report may wait for the last lines of output.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -113,6 +115,9 @@ impl Tasks {
                     kept.keep(&*runtime, servo, app, source).await;
                 }
                 result = runtime.remove(servo).await;
+            }
+            if result.is_err() {
+                tokio::time::sleep(STOP_RETRY).await;
             }
             Note::Stopped { servo, removed: remove, result }
         });
