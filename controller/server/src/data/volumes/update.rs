@@ -84,13 +84,19 @@ impl Copier {
         let (host, folders) = (copy.host, copy.folders());
         let open = |number| self.tunnels.open(host, Transfer::Seal { folders: folders.clone(), number });
         let mut opened = open(copy.seal).await;
-        if opened.is_err() && peers::any_is_below(level::CAREFUL_FAILOVER, self.own, &self.peers.others()).await {
+        if opened.is_err() && self.has_peer_of_0_3().await {
+            tracing::info!(%host, "sealing a copy of volumes without a number, since a controller runs version 0.3");
             copy.seal = None;
             opened = open(None).await;
         }
         let mut tunnel = opened?;
         timeout(STALL_TIMEOUT, tunnel.receiver.data()).await??;
         Ok(tunnel)
+    }
+
+    async fn has_peer_of_0_3(&self) -> bool {
+        self.feed.look(State::feature_level) < level::CAREFUL_FAILOVER
+            && peers::any_is_below(level::CAREFUL_FAILOVER, self.own, &self.peers.others()).await
     }
 }
 
