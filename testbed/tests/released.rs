@@ -43,9 +43,7 @@ fn from_0_3_a_host_that_returns_keeps_its_writes_before_the_level_rises() -> Res
     let installed = Some(Installed::everywhere(binary::released("0.3")?));
     Journal::run(Options { installed, ..Options::default() }, |journal| {
         let (lab, (own, replica)) = (&journal.lab, journal.sites()?);
-        let third = Site::THREE.into_iter().find(|site| ![own, replica].contains(site)).context("no third site")?;
-        lab.upgrade(third, Role::Controller)?;
-        lab.move_leader(third)?;
+        upgrade_only_the_leader(journal)?;
         journal.fail_over_by_short_cut().context("with only the leader upgraded")?;
 
         [own, replica].into_iter().try_for_each(|site| lab.upgrade(site, Role::Controller))?;
@@ -57,6 +55,40 @@ fn from_0_3_a_host_that_returns_keeps_its_writes_before_the_level_rises() -> Res
         ensure!(lab.json(&["status"])?["feature_level"] == 5);
         Ok(())
     })
+}
+
+#[test]
+fn from_0_3_a_volume_moves_and_fails_over_through_an_old_controller() -> Result<()> {
+    if !skip::lab_or_skip("moving a volume during an upgrade") {
+        return Ok(());
+    }
+    let installed = Some(Installed::everywhere(binary::released("0.3")?));
+    Journal::run(Options { installed, ..Options::default() }, |journal| {
+        let lab = &journal.lab;
+        // Its restart sends its agents to the other two.
+        let leader = upgrade_only_the_leader(journal)?;
+        let log = lab.machines.logs(leader).join("controller.log");
+        let old_seals = || fs::read_to_string(&log).map(|log| log.matches("a controller runs version 0.3").count());
+
+        for command in [&["move", "--to", &leader.to_string()][..], &["failover"]] {
+            let (seals, (own, _)) = (old_seals()?, journal.sites()?);
+            lab.ok(&[&["volume"], command, &["--app", Journal::NAME]].concat())?;
+            journal.until_left(own)?;
+            ensure!(journal.check()?.is_zero(), "{command:?} has lost writes");
+            ensure!(old_seals()? > seals, "{command:?} did not go through an old controller");
+            journal.until_updated()?;
+        }
+        Ok(())
+    })
+}
+
+/// Returns the leader's site, which has neither the volume nor its replica.
+fn upgrade_only_the_leader(journal: &Journal) -> Result<Site> {
+    let (own, replica) = journal.sites()?;
+    let third = Site::THREE.into_iter().find(|site| ![own, replica].contains(site)).context("no third site")?;
+    journal.lab.upgrade(third, Role::Controller)?;
+    journal.lab.move_leader(third)?;
+    Ok(third)
 }
 
 fn upgrade_from(version: Version) -> Result<()> {
