@@ -282,6 +282,9 @@ fn a_released_cluster_serves_at_each_step_of_its_upgrade_and_says_who_still_send
             // The manual begins with the controllers, but a machine may get its new package earlier.
             upgrade(A, Role::Agent)?;
             Site::THREE.into_iter().try_for_each(|site| upgrade(site, Role::Controller))?;
+            // The feature level of 0.2 cannot store that a host encrypts.
+            until_named(lab, Some("host a, host b, host c, balancer a, balancer b"))?;
+            until("the last controller to answer", PATIENCE, || lab.ok(&["upgrade", "--finalize"]))?;
             until_named(lab, Some("host b, host c, balancer a, balancer b"))?;
             upgrade(A, Role::Balancer)?;
             until_named(lab, Some("host b, host c, balancer b"))?;
