@@ -27,6 +27,8 @@ fn cuts_delays_and_power_loss_are_real_and_deleted_rows_are_noticed() -> Result<
         let round_trip = machines.round_trip(Site::A, Site::C)?;
         ensure!((delay..delay * 2).contains(&round_trip), "a round trip takes {round_trip:?}");
 
+        // As during a snapshot.
+        machines.on(server, "docker ps --quiet --filter label=pontoon.app=ledger | xargs docker pause")?;
         let begun = Instant::now();
         machines.power_off(&[server])?;
         database.ensure_no_commits()?;

@@ -13,7 +13,7 @@ use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
 use super::network::Network;
-use super::{Site, images};
+use super::{Site, freezer, images};
 use crate::disk::Disk;
 use crate::docker::docker;
 use crate::until;
@@ -185,7 +185,11 @@ impl Machines {
     pub fn power_off(&self, sites: &[Site]) -> Result<()> {
         self.network.set_powered(sites, false)?;
         self.off.lock().unwrap().extend(sites);
-        in_parallel(sites, |site| docker(&["kill", &self.container(site)]).and_then(|_| self.disk(site)?.unplug()))
+        in_parallel(sites, |site| {
+            let id = docker(&["container", "inspect", "--format={{.Id}}", &self.container(site)])?;
+            freezer::kill_with(&["kill"], &[id.trim()])?;
+            self.disk(site)?.unplug()
+        })
     }
 
     pub fn power_on(&self, sites: &[Site]) -> Result<()> {
@@ -221,9 +225,9 @@ impl Owner {
 
     fn remove(&self) -> Result<()> {
         let filter = format!("--filter=label={}", self.label());
-        let containers = docker(&["ps", "--all", "--quiet", &filter])?;
+        let containers = docker(&["ps", "--all", "--quiet", "--no-trunc", &filter])?;
         if !containers.is_empty() {
-            docker(&[vec!["rm", "--force", "--volumes"], containers.lines().collect()].concat())?;
+            freezer::kill_with(&["rm", "--force", "--volumes"], &containers.lines().collect::<Vec<_>>())?;
         }
         let networks = docker(&["network", "ls", "--quiet", &filter])?;
         networks.lines().try_for_each(|network| docker(&["network", "rm", network]).map(drop))

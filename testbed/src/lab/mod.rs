@@ -11,6 +11,7 @@ mod bucket;
 mod cluster;
 mod database;
 mod fault;
+mod freezer;
 mod home;
 pub mod images;
 mod internet;
