@@ -10,7 +10,7 @@ use pontoon_api::{Build, Status};
 
 use crate::pages::prelude::*;
 
-/// How many deploys it shows.
+/// How many builds it shows.
 const RECENT: u32 = 5;
 
 pub(super) fn routes() -> Routes {
@@ -52,7 +52,7 @@ fn recent(builds: &[Build]) -> Markup {
             }
         }
     };
-    html! { @if !builds.is_empty() { (card("Recent deploys").show(ui::table("recent deploys", &["App", "Started", "Build", "Release"], rows))) } }
+    html! { @if !builds.is_empty() { (card("Recent builds").show(ui::table("recent builds", &["App", "Started", "Build", "Release"], rows))) } }
 }
 
 fn totals(status: &Status) -> Markup {
