@@ -107,6 +107,26 @@ fn dev_in_processes_serves_an_example_and_comes_back_without_a_deploy() -> Resul
 }
 
 #[test]
+fn a_support_bundle_of_dev_asks_no_machine_over_ssh() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut dev = Dev::start(folder.path(), free_ports(10)?[0].port(), "process", true)?;
+    dev.until_serves()?;
+    let output = Command::new(binary::pontoon()?)
+        .args(["support-bundle", "bundle.txt", "--ssh", "false"])
+        .current_dir(folder.path())
+        .env("XDG_CONFIG_HOME", folder.path())
+        .output()?;
+    dev.interrupt()?;
+    ensure!(
+        output.status.success() && String::from_utf8_lossy(&output.stderr).contains("no logs are read"),
+        "{output:?}"
+    );
+    let bundle = std::fs::read_to_string(folder.path().join("bundle.txt"))?;
+    ensure!(bundle.contains("procfile-hello") && !bundle.contains("==== machine"), "{bundle}");
+    Ok(())
+}
+
+#[test]
 fn dev_in_docker_leaves_no_container_and_comes_back_without_a_deploy() -> Result<()> {
     if !docker_or_skip("dev in Docker") {
         return Ok(());

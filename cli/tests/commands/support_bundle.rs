@@ -17,7 +17,7 @@ fn controller() -> Controller {
         ("GET /v1/apps/guestbook/env", vec![(403, error("forbidden", "not with this token"))]),
         ("GET /v1/apps/shop/env", vec![(200, json!({ "PHRASE": "seven herons" }).to_string())]),
         ("GET /v1/hosts", none()),
-        ("GET /v1/machines", none()),
+        ("GET /v1/controllers", none()),
         ("GET /v1/projects", none()),
     ]))
 }
