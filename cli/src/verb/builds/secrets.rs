@@ -76,7 +76,7 @@ pub(super) async fn stage(
     if values.is_empty() {
         return Ok(());
     }
-    let now = client.send(call::show_env(app)).await?;
+    let now = client.send(call::show_env(app)).await.context("cannot set the variables under [secrets]")?;
     values.retain(|name, value| now.get(name) != Some(value));
     if !values.is_empty() {
         progress.line(&format!("set {}", values.keys().map(String::as_str).collect::<Vec<_>>().join(", ")));
