@@ -57,7 +57,7 @@ client_alone() {
     cargo clippy "${client[@]}" -- -D warnings && cargo build "${client[@]}" || return
     for line in dev 'agent --config a.toml' 'controller --config c.toml' 'controller --config c.toml remove a' \
         'controller init --name a' 'controller admin-token' 'balancer --config b.toml' 'balancer join a' \
-        'backup restore a' 'image build'; do
+        'backup restore a' 'restore a' setup 'image build' 'images build --force'; do
         # shellcheck disable=SC2086 # a line has several words
         said=$(cargo run --quiet "${client[@]}" -- $line 2>&1) && status=1
         [[ $said = *'only the client'* ]] || { echo "pontoon $line: $said"; status=1; }

@@ -28,6 +28,10 @@ pub enum Verb {
     /// Build missing or outdated base images with this machine's Docker engine
     #[cfg(feature = "server")]
     Build(super::base_images::BuildArgs),
+    /// Needs the full Pontoon; this binary is only the client
+    #[cfg(not(feature = "server"))]
+    #[command(hide = true, disable_help_flag = true)]
+    Build(crate::args::ServerOnly),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -49,6 +53,10 @@ pub fn run(global: &GlobalArgs, verb: Verb) -> anyhow::Result<()> {
     #[cfg(feature = "server")]
     if let Verb::Build(args) = &verb {
         return super::base_images::run(args);
+    }
+    #[cfg(not(feature = "server"))]
+    if let Verb::Build(_) = verb {
+        return Err(crate::error::only_the_client());
     }
     Session::run(global, async |session| match &verb {
         Verb::Update(target) => update(session, target).await,
