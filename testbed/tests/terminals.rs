@@ -116,10 +116,9 @@ fn commands_in_servos_have_our_terminal_and_our_pipes() -> Result<()> {
     shell.press("stty size\r")?;
     shell.shows("30 100")?;
     shell.resize("50", "200")?;
-    until("the new size", PATIENCE, || {
-        shell.press("stty size\r")?;
-        shell.shows("50 200")
-    })?;
+    // The keys may overtake the signal.
+    shell.press("while stty size | grep -q ^30; do sleep 0.1; done; stty size\r")?;
+    shell.shows("50 200")?;
     shell.press("kept=yes; sleep 1111\r")?;
     until("sleep to run", PATIENCE, || ensure_count(&cluster, "sleep 1111", 1))?;
     shell.press("\u{3}")?;
