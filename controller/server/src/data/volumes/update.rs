@@ -85,7 +85,7 @@ impl Copier {
         let open = |number| self.tunnels.open(host, Transfer::Seal { folders: folders.clone(), number });
         let mut opened = open(copy.seal).await;
         if opened.is_err() && self.has_peer_of_0_3().await {
-            tracing::info!(%host, "sealing a copy of volumes without a number, since a controller runs version 0.3");
+            tracing::info!(%host, "a controller runs version 0.3, so this copy of volumes takes no more writes once it is sealed");
             copy.seal = None;
             opened = open(None).await;
         }
