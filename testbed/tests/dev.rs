@@ -107,20 +107,24 @@ fn dev_in_processes_serves_an_example_and_comes_back_without_a_deploy() -> Resul
 }
 
 #[test]
-fn a_support_bundle_of_dev_asks_no_machine_over_ssh() -> Result<()> {
+fn no_command_takes_a_machine_of_dev_for_an_ssh_address() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut dev = Dev::start(folder.path(), free_ports(10)?[0].port(), "process", true)?;
     dev.until_serves()?;
-    let output = Command::new(binary::pontoon()?)
-        .args(["support-bundle", "bundle.txt", "--ssh", "false"])
-        .current_dir(folder.path())
-        .env("XDG_CONFIG_HOME", folder.path())
-        .output()?;
+    for (line, code, expected) in [
+        ("support-bundle bundle.txt", 0, "no logs are read"),
+        ("host reboot host-east --no-drain", 1, "`pontoon dev` has no machines to reboot"),
+        ("upgrade --back --force", 1, "`pontoon dev` has no machines to upgrade"),
+    ] {
+        let output = Command::new(binary::pontoon()?)
+            .args(line.split(' ').chain(["--ssh", "false"]))
+            .current_dir(folder.path())
+            .env("XDG_CONFIG_HOME", folder.path())
+            .output()?;
+        let said = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.code() == Some(code) && said.contains(expected), "{line}: {output:?}");
+    }
     dev.interrupt()?;
-    ensure!(
-        output.status.success() && String::from_utf8_lossy(&output.stderr).contains("no logs are read"),
-        "{output:?}"
-    );
     let bundle = std::fs::read_to_string(folder.path().join("bundle.txt"))?;
     ensure!(bundle.contains("procfile-hello") && !bundle.contains("==== machine"), "{bundle}");
     Ok(())

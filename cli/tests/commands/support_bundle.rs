@@ -18,6 +18,7 @@ fn controller() -> Controller {
         ("GET /v1/apps/shop/env", vec![(200, json!({ "PHRASE": "seven herons" }).to_string())]),
         ("GET /v1/hosts", none()),
         ("GET /v1/controllers", none()),
+        ("GET /v1/machines", none()),
         ("GET /v1/projects", none()),
     ]))
 }

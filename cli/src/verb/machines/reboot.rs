@@ -51,6 +51,9 @@ struct Machine {
 }
 
 pub async fn run(session: &Session, mut args: RebootArgs) -> anyhow::Result<()> {
+    if ssh::is_dev_cluster(&session.client.send(call::list_controllers()).await?) {
+        bail!("`pontoon dev` has no machines to reboot; stop it with Ctrl-C, and start it again");
+    }
     let mut machines = Vec::new();
     let here = std::fs::read_to_string(BOOT_ID).ok();
     let hosts = session.client.send(call::list_hosts()).await?;

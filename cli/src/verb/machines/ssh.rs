@@ -1,7 +1,7 @@
 //! Commands on the cluster's machines, over SSH.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::process::{Output, Stdio};
 use std::str::FromStr;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use clap::Args;
-use pontoon_api::Host;
+use pontoon_api::{Controller, Host};
 use pontoon_kit::shell;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
@@ -25,6 +25,14 @@ pub const ADDRESS_LABEL: &str = "pontoon/ssh";
 const SSH_FAILED: i32 = 255;
 /// Exit code of [`as_root`] if it cannot become root: `EX_NOPERM` of sysexits.h.
 const NOT_ROOT: i32 = 77;
+
+/// Whether this is the cluster of `pontoon dev`. Its machines have made-up names, and to SSH, `east` may be an unrelated server.
+pub fn is_dev_cluster(controllers: &[Controller]) -> bool {
+    controllers.iter().any(|one| {
+        one.site.as_str().strip_prefix("dev.") == Some(&one.name)
+            && one.grpc.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())
+    })
+}
 
 /// `[USER@]HOST[:PORT]`. The host may be a name from `~/.ssh/config`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,7 +54,7 @@ impl Destination {
         })
     }
 
-    /// The stored address of the machine `name`, else the name itself.
+    /// The stored address of the machine `name`, else the name itself. Ask [`is_dev_cluster`] first.
     pub fn of(name: &str, hosts: &[Host]) -> anyhow::Result<Self> {
         Self::stored(name, hosts)?.map_or_else(|| name.parse().map_err(anyhow::Error::msg), Ok)
     }

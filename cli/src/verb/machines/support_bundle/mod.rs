@@ -5,7 +5,6 @@ mod redact;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write as _;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
@@ -105,14 +104,11 @@ async fn of_cluster(client: &Client) -> Vec<Part> {
 }
 
 async fn all_machines(client: &Client) -> anyhow::Result<Vec<Destination>> {
-    let hosts = client.send(call::list_hosts()).await?;
-    // As in `pontoon dev`, whose machines have made-up names. To SSH, `east` may be an unrelated server.
-    if hosts.iter().all(|host| host.labels.get(ssh::ADDRESS_LABEL).is_none()) && is_on_loopback(client).await? {
-        output::note(
-            "warning: no logs are read, since this cluster is local; name its machine with --machine, or add the output of `pontoon dev`",
-        );
+    if ssh::is_dev_cluster(&client.send(call::list_controllers()).await?) {
+        output::note("warning: no logs are read from `pontoon dev`; add its output to your report");
         return Ok(Vec::new());
     }
+    let hosts = client.send(call::list_hosts()).await?;
     let mut all = Vec::new();
     for machine in client.send(call::list_machines()).await? {
         let address = Destination::of(&machine.name, &hosts)?;
@@ -121,11 +117,6 @@ async fn all_machines(client: &Client) -> anyhow::Result<Vec<Destination>> {
         }
     }
     Ok(all)
-}
-
-async fn is_on_loopback(client: &Client) -> Result<bool, ClientError> {
-    let controllers = client.send(call::list_controllers()).await?;
-    Ok(controllers.iter().all(|one| one.grpc.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())))
 }
 
 /// An app may have printed them, and a problem or a role's log may quote that. Returns whether all could be read.

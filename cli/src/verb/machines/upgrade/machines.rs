@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use pontoon_api::states::{ControllerRole, Role};
-use pontoon_api::{Host, RunningVersion, Upgrade, call};
+use pontoon_api::{Controller, Host, RunningVersion, Upgrade, call};
 use pontoon_model::{HostName, InstallKind, Installation};
 use tokio::time::{Instant, sleep};
 
@@ -53,6 +53,10 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
         true => Some(args.from.clone().or_else(publisher::url).ok_or(Usage(no_url.into()))?),
         false => None,
     };
+    let controllers = client.send(call::list_controllers()).await?;
+    if ssh::is_dev_cluster(&controllers) {
+        bail!("`pontoon dev` has no machines to upgrade; stop it with Ctrl-C, and start it with the other binary");
+    }
     let before = client.send(call::check_upgrade()).await?;
     let offer = match url {
         Some(url) => Some(Offer::open(&url, &before).await?),
@@ -67,7 +71,7 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
         bail!("nothing was changed.\nblocker: {found}\nadd --force to upgrade anyway");
     }
     let hosts = client.send(call::list_hosts()).await?;
-    let mut machines = survey(client, &args.ssh, &hosts, in_order(client, &before).await?).await?;
+    let mut machines = survey(client, &args.ssh, &hosts, in_order(&controllers, &before)).await?;
     for Machine { name, installed, release, .. } in machines.iter_mut().filter(|_| !args.back) {
         *release = Some(match &offer {
             Some(offer) => offer.download(installed).await.context("nothing was changed")?,
@@ -96,8 +100,7 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
 }
 
 /// The connected roles, in the order of their upgrade.
-async fn in_order(client: &Client, now: &Upgrade) -> anyhow::Result<Vec<NamedRole>> {
-    let controllers = client.send(call::list_controllers()).await?;
+fn in_order(controllers: &[Controller], now: &Upgrade) -> Vec<NamedRole> {
     let leader = controllers.iter().find(|row| row.role == ControllerRole::Leader).map(|row| row.name.as_str());
     let rank = |one: &RunningVersion| match one.role {
         Role::Controller => usize::from(Some(one.name.as_str()) == leader),
@@ -109,7 +112,7 @@ async fn in_order(client: &Client, now: &Upgrade) -> anyhow::Result<Vec<NamedRol
         output::note(&format!("{role} {name} is not connected, and keeps its version"));
     }
     there.sort_by_key(|one| rank(one));
-    Ok(there.into_iter().map(|one| (one.role.clone(), one.name.clone())).collect())
+    there.into_iter().map(|one| (one.role.clone(), one.name.clone())).collect()
 }
 
 /// Looks at every machine before anything is changed.
