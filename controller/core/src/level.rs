@@ -157,3 +157,6 @@ pub const CONNECTED_PROJECTS: u32 = 6;
 
 /// From this level on a compose service keeps its image if only its variables, command or scale change.
 pub const RECONFIGURED_SERVICES: u32 = 6;
+
+/// From this level on a watched deployment keeps the time at which it went live as its end.
+pub const STABLE_END_TIME: u32 = 6;

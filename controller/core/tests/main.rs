@@ -31,4 +31,5 @@ mod trash;
 mod trust;
 mod undo;
 mod walls;
+mod watch;
 mod workers;

@@ -8,7 +8,7 @@ use pontoon_model::{
 
 use crate::apps::plan::rollout;
 use crate::builds::storage;
-use crate::level::{CAREFUL_DEPLOYS, FACTS, UNDO};
+use crate::level::{CAREFUL_DEPLOYS, FACTS, STABLE_END_TIME, UNDO};
 use crate::placement::{self, RunsOn, Want};
 use crate::planner::op::Op;
 use crate::state::State;
@@ -91,7 +91,11 @@ impl State {
             }
             Op::EndWatch { deployment, version } => {
                 let Some((row, _)) = self.watched(*deployment, *version) else { return false };
-                self.put_deployment(Deployment { phase: Phase::Done { at: self.header.time }, ..row });
+                let at = match row.phase {
+                    Phase::Watched { at, .. } if self.feature_level() >= STABLE_END_TIME => at,
+                    _ => self.header.time,
+                };
+                self.put_deployment(Deployment { phase: Phase::Done { at }, ..row });
                 true
             }
             Op::BringBack { deployment, version, reason, last_lines } => {
