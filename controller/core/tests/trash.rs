@@ -100,6 +100,17 @@ fn an_app_that_came_back_before_its_database_is_restarted_to_reach_it() {
 }
 
 #[test]
+fn a_deployment_comes_back_with_the_time_at_which_it_ended() {
+    let mut world = world();
+    let id = world.state.app(&name("blog")).unwrap().live.unwrap().deployment;
+    let ended = world.state.deployment(id).unwrap().phase.clone();
+    world.tick(Duration::from_secs(3600));
+    let deletion = destroy(&mut world, "blog");
+    undelete(&mut world, deletion);
+    assert_eq!(world.state.deployment(id).unwrap().phase, ended);
+}
+
+#[test]
 fn pruned_files_are_deleted_after_48_hours_and_no_sooner() {
     let mut world = world();
     let deletion = prune(&mut world, "blog");

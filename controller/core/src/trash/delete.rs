@@ -134,7 +134,11 @@ impl State {
             self.builds().filter(|build| build.app == *name && matches!(build.state, BuildState::Ended { .. }));
         rows.builds.extend(builds.map(|build| (build.id, build.clone())));
         if let Some(live) = app.live.and_then(|live| self.deployment(live.deployment)) {
-            let done = Deployment { phase: Phase::Done { at: self.header.time }, ..Deployment::clone(live) };
+            let at = match live.phase {
+                Phase::Done { at } | Phase::Watched { at, .. } => at,
+                _ => self.header.time,
+            };
+            let done = Deployment { phase: Phase::Done { at }, ..Deployment::clone(live) };
             rows.deployments.insert(live.id, done.into());
         }
         rows.autoscale.extend(self.autoscale.get(name).map(|row| (name.clone(), row.clone())));
