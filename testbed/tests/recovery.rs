@@ -124,7 +124,7 @@ fn restored(cluster: &mut Cluster) -> Result<()> {
     let backup = folder.path().join("backup.age");
     let backup = backup.to_str().context("path")?;
     let said = cluster.with_passphrase(&["backup", backup, "--bundles"])?.ok()?;
-    ensure!(said.contains("bytes, verified"), "{said}");
+    ensure!(said.contains("bytes, verified") && said.contains("no volumes or databases"), "{said}");
     let again = cluster.with_passphrase(&["backup", backup])?.failed(1)?;
     ensure!(again.contains("already exists"), "{again}");
     // What is written after the backup is lost with the controllers.

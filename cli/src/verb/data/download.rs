@@ -131,7 +131,8 @@ fn summary(file: &Path, size: u64, with_bundles: bool, contents: &Contents) -> S
     };
     format!(
         "{}: cluster {} at index {}, {bundles}; {size} bytes, verified\nkeep the file and its passphrase secret: the \
-         backup contains the cluster's CA key and all environment variables",
+         backup contains the cluster's CA key and all environment variables\nit has no volumes or databases; \
+         `pontoon volume export` and `pontoon db export` download those",
         file.display(),
         manifest.cluster,
         manifest.index
