@@ -36,7 +36,9 @@ fn guestbook_is_deployed_changed_and_deployed_again_without_a_failed_request() -
     // Changes of the configuration and rollbacks are deployed in the same way.
     cluster.run(&["env", "set", "COLOR=blue", "--app", "guestbook"])?.ok()?;
     cluster.until_serves("guestbook.localhost", "v3")?;
-    cluster.run(&["rollback", "v1", "--app", "guestbook"])?.ok()?;
+    let rolled_back = cluster.run(&["rollback", "v1", "--app", "guestbook"])?;
+    ensure!(rolled_back.stderr.contains("with the variables of that release"), "{}", rolled_back.stderr);
+    rolled_back.ok()?;
     cluster.until_serves("guestbook.localhost", "v4")?;
     cluster.run(&["restart", "--app", "guestbook"])?.ok()?;
     cluster.until_containers(2)?;

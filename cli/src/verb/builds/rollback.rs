@@ -52,6 +52,9 @@ pub async fn run(session: &Session, args: RollbackArgs) -> anyhow::Result<()> {
         true => "rolling back; the variables stay as they are",
         false => "rolling back, with the variables of that release",
     };
+    if !args.wait.no_wait {
+        output::note(what);
+    }
     wait::change(session, &app, changed, &args.wait, what).await
 }
 
