@@ -94,10 +94,10 @@ pub(super) fn print_next(deployed: Option<&App>, source: Option<&Path>) -> io::R
     ))
 }
 
-/// An example app: that of the installed package, else that of the repository.
+/// An example app: that of the installed package, else that of the repository, else a placeholder.
 fn example() -> &'static Path {
-    let installed = Path::new("/usr/share/doc/pontoon/examples/guestbook");
-    if installed.is_dir() { installed } else { Path::new("examples/guestbook") }
+    let known = ["/usr/share/doc/pontoon/examples/guestbook", "examples/guestbook"].map(Path::new);
+    known.into_iter().find(|path| path.is_dir()).unwrap_or(Path::new("path/to/your/app"))
 }
 
 /// Commands to try with an app; `curl` only if it has web servos.
