@@ -106,7 +106,7 @@ fn step(deployment: &Deployment) -> String {
         DeploymentState::Releasing => "waiting to run the release command".to_owned(),
         _ if *wanted == 0 => "nothing to start".to_owned(),
         _ if *ready == 0 => format!("placing and starting {wanted} {}", servos(*wanted)),
-        DeploymentState::Replacing => format!("{ready} of {wanted} servos ready, replacing the others"),
+        DeploymentState::Replacing => format!("{ready} of {wanted} {} ready, replacing the others", servos(*wanted)),
         _ => format!("{ready} of {wanted} {} ready", servos(*wanted)),
     };
     match &deployment.reason {

@@ -53,8 +53,7 @@ fn effect(now: u32, version: &str, level: u32) -> String {
              day after all controllers run it, and after that no controller can be downgraded"
         ),
         std::cmp::Ordering::Equal => format!(
-            "this is version {version}, which reads feature levels up to {level}, the cluster's current level: every \
-             controller can run this version, but none of a lower level"
+            "this is version {version}. It has the cluster's feature level, {level}, so every controller can run this version"
         ),
         std::cmp::Ordering::Less => format!(
             "this is version {version}, which reads feature levels up to {level} only. The cluster is at {now}, so \
