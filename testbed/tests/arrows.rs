@@ -51,9 +51,6 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("pontoon-init", &["pontoon-terminal"]),
     ("base2histogram", &[]),
-    ("i18n-embed", &[]),
-    ("i18n-embed-fl", &[]),
-    ("rust-embed", &[]),
     ("pontoon-balancer", &["pontoon-enrol", "pontoon-kit", "pontoon-model", "pontoon-proto", "pontoon-relay"]),
     (
         "pontoon-cli",

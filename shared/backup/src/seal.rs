@@ -27,7 +27,7 @@ pub enum OpenError {
     Read(#[source] io::Error),
 }
 
-/// age is built without its own messages (decision 0005).
+/// age's own messages speak of keys and identities, which a backup does not have.
 impl From<DecryptError> for OpenError {
     fn from(error: DecryptError) -> Self {
         let why = match error {
