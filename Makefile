@@ -4,6 +4,8 @@
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
 target := $(or $(CARGO_TARGET_DIR),target)
+# nextest keeps its reports in the workspace, wherever cargo builds.
+test_report := target/nextest/$(NEXTEST_PROFILE)/junit.xml
 version = $(shell sed -n 's/^version = "\(.*\)"$$/\1/p' Cargo.toml | head -n 1)
 # For `pontoon version`. Not `--short`, whose length depends on the clone; and not of a repository that merely contains this folder.
 export PONTOON_COMMIT := $(shell git --git-dir=.git rev-parse HEAD 2>/dev/null | cut -c1-8)
@@ -29,14 +31,16 @@ test-binaries:
 	$(CARGO) test --locked --workspace --no-run
 
 test-images: setup
-	@if docker version >/dev/null 2>&1; then images/build.sh; else echo "SKIPPED every test that needs Docker: the engine does not answer"; fi
+	@if docker version >/dev/null 2>&1; then images/build.sh; fi
 
 # Tools and images mostly wait for the network and the disk, so the tests are compiled meanwhile.
 test: ## set up what is missing and run every test that does not take long
 	@hack/setup.sh
 	@$(MAKE) --no-print-directory --jobs test-images test-binaries
 	hack/check-tests.py
-	$(CARGO) nextest run --locked --workspace --profile $(NEXTEST_PROFILE) --test-threads $(test_threads)
+	@rm -f $(test_report)
+	$(CARGO) nextest run --locked --workspace --profile $(NEXTEST_PROFILE) --test-threads $(test_threads); \
+		status=$$?; test -f $(test_report) && hack/skipped-tests.py $(test_report) && exit $$status
 
 # The next build of the binary itself goes to the same place.
 next-level: setup ## the binary as a later version would be, for the tests of upgrades

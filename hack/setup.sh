@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Puts in place what `make demo`, `make test` and `make check` need on a Debian with Rust and Docker. Installs only what is missing,
-# says what it does, starts nothing.
+# Puts in place what `make demo`, `make test` and `make check` need on a Debian with Rust. It installs only what is
+# missing, starts nothing but a Docker engine, and says what it does.
 #
 # usage: hack/setup.sh [--tests] [--checks] [--release] [--book]     each option adds what only these need
 set -euo pipefail
@@ -128,9 +128,10 @@ set_up_checks() {
     hack/ansible.sh >/dev/null
 }
 
-mention_docker() {
-    docker version --format '{{.Server.Version}}' >/dev/null 2>&1 && return
-    say "the Docker engine does not answer: 'pontoon dev' will run apps as processes, and only those without a build step"
+set_up_docker() {
+    PATH=$PATH:/usr/sbin:/sbin hack/docker-engine.sh && return
+    [ "${PONTOON_REQUIRE_DOCKER:-}" != 1 ] || die "Docker is required here (PONTOON_REQUIRE_DOCKER=1)"
+    say "going on without Docker: apps run as processes, without a build step, and tests that need it are skipped"
 }
 
 main() {
@@ -150,11 +151,12 @@ main() {
     flock --wait 1800 8 || die "another hack/setup.sh is still running after 30 minutes; stop it and try again"
     install_packages "${wanted[@]}"
     need_rust
+    # Checks, the book and a release need no engine.
+    if [ $# = 0 ] || $tests; then set_up_docker; fi
     ! $tests || set_up_tests
     ! $checks || set_up_checks
     ! $book || install_cargo_tool mdbook
-    mention_docker
-    say "everything is in place"
+    say "done"
 }
 
 main "$@"

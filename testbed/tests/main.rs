@@ -37,6 +37,7 @@ mod replacing;
 mod replica;
 mod replication;
 mod services;
+mod setup;
 mod sites;
 mod terminals;
 mod torture;
