@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Fails if Pontoon has outgrown a budget in budgets.toml.
+"""Fails if Pontoon has outgrown a budget in budgets.toml, and prints the sizes that have none.
 
 usage: hack/check-budgets.py         the packages, and the unoptimized build; the input is the output of `cargo build --message-format json`
        hack/check-budgets.py BINARY  the size of the packaged binary
@@ -39,16 +39,24 @@ def unoptimized_build(messages: Iterable[str]) -> dict[str, float]:
         sys.exit("budgets: cargo has not built the binary; `make program` shows why")
     ours = [file for one in built if one["target"]["name"].startswith("pontoon_") for file in one["filenames"]]
     return {
-        "own_code": sum(section_bytes(file, (".text",)) for file in ours if file.endswith(".rlib")) / MB,
-        "debug_binary": section_bytes(binary, (".text", ".rodata", ".data")) / MB,
+        "our own unoptimized code": sum(section_bytes(file, (".text",)) for file in ours if file.endswith(".rlib")) / MB,
+        "the unoptimized binary": section_bytes(binary, (".text", ".rodata", ".data")) / MB,
     }
+
+
+def print_sizes(messages: Iterable[str]) -> None:
+    for name, size in unoptimized_build(messages).items():
+        print(f"sizes: {name} has {size:.0f} MB")
+    pages = [page for page in (ROOT / "docs").rglob("*.md") if page.parent.name not in ("decisions", "reference")]
+    print(f"sizes: the manual has {sum(len(page.read_text().split()) for page in pages):,} words")
 
 
 def main() -> None:
     budgets = read("budgets.toml")
     match sys.argv[1:]:
         case []:
-            measured = {"packages": len(read("Cargo.lock")["package"]), **unoptimized_build(sys.stdin)}
+            print_sizes(sys.stdin)
+            measured = {"packages": len(read("Cargo.lock")["package"])}
         case [binary]:
             measured = {"packaged_binary": Path(binary).stat().st_size / MB}
         case _:
