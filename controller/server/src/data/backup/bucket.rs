@@ -3,21 +3,19 @@
 use std::time::Duration;
 
 use http::{HeaderValue, Method, Request, StatusCode, Uri};
+use object_store::RetryConfig;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer};
-use object_store::client::{HttpClient, HttpConnector as _, HttpRequestBody, HttpResponse, ReqwestConnector};
+use object_store::client::{HttpRequestBody, HttpResponse, HttpService as _};
 use object_store::path::Path;
 use object_store::signer::Signer as _;
-use object_store::{ClientOptions, RetryConfig};
 use pontoon_api::data::backups::Access;
 use pontoon_kit::Backoff;
 use reqwest::Url;
 
 use super::TargetError;
+use super::transport::{REQUEST_TIMEOUT, Transport};
 use crate::causes::with_causes;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Enough for a part over a slow line.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 const RETRIES: usize = 4;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(600);
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
@@ -26,7 +24,7 @@ const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration
 pub(super) struct Bucket {
     pub(super) store: AmazonS3,
     region: String,
-    client: HttpClient,
+    transport: Transport,
 }
 
 /// What a store has done with a file that was deleted.
@@ -61,24 +59,21 @@ impl Bucket {
         if name.is_empty() || base_url(&format!("{}/{name}", endpoint.trim_end_matches('/'))).is_none() {
             return Err(format!("{name:?} is not the name of a bucket; write s3://BUCKET/FOLDER"));
         }
-        let options = ClientOptions::new()
-            .with_connect_timeout(CONNECT_TIMEOUT)
-            .with_timeout(REQUEST_TIMEOUT)
-            .with_allow_http(url.scheme() == "http");
-        let client = ReqwestConnector::default().connect(&options).map_err(|error| with_causes(&error))?;
+        let transport = Transport::to(&url).map_err(|error| with_causes(&error))?;
         let mut builder = AmazonS3Builder::new()
             .with_endpoint(endpoint)
             .with_bucket_name(name)
             .with_region(region)
             .with_access_key_id(access_key)
             .with_secret_access_key(secret_key)
-            .with_client_options(options)
+            .with_allow_http(url.scheme() == "http")
+            .with_http_connector(transport.clone())
             .with_retry(RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIMEOUT, ..Default::default() });
         if let Some(token) = token {
             builder = builder.with_token(token);
         }
         let store = builder.build().map_err(|error| with_causes(&error))?;
-        Ok(Self { store, region: region.to_owned(), client })
+        Ok(Self { store, region: region.to_owned(), transport })
     }
 
     /// Deletes a file, which may be gone already, with `DELETE`. The library only sends `DeleteObjects`, which some stores
@@ -122,8 +117,9 @@ impl Bucket {
         let request = Request::delete(url.as_str()).body(HttpRequestBody::empty());
         let mut request = request.map_err(|error| TargetError::local(&error))?;
         let credential = self.store.credentials().get_credential().await.map_err(|error| TargetError::local(&error))?;
-        AwsAuthorizer::new(&credential, "s3", &self.region).authorize(&mut request, None);
-        self.client.execute(request).await.map_err(|error| TargetError::Unavailable(with_causes(&error)))
+        let signed = AwsAuthorizer::new(&credential, "s3", &self.region).try_authorize(&mut request, None);
+        signed.map_err(|error| TargetError::local(&error))?;
+        self.transport.call(request).await.map_err(|error| TargetError::Unavailable(with_causes(&error)))
     }
 }
 
@@ -207,6 +203,23 @@ mod tests {
         pontoon_kit::spawn(axum::serve(listener, Router::new().fallback(answer)).into_future());
         let access = Access { session_token: Some("session".into()), ..access };
         (Target::open("s3://b/my home", &access).unwrap(), deleted)
+    }
+
+    #[tokio::test]
+    async fn an_upload_is_repeated_when_its_connection_breaks() {
+        use object_store::ObjectStoreExt as _;
+        use tokio::io::AsyncReadExt as _;
+
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let bucket = Bucket::open("b", &access(&format!("http://{}", listener.local_addr().unwrap()))).unwrap();
+        pontoon_kit::spawn(async move {
+            listener.accept().await.unwrap().0.read_u8().await.unwrap();
+            // S3 refuses an upload without its length.
+            let answer = async |request: Request| [("etag", request.headers()["content-length"].clone())];
+            axum::serve(listener, Router::new().fallback(answer)).await
+        });
+        let stored = bucket.store.put(&"file".into(), "content".into()).await.unwrap();
+        assert_eq!(stored.e_tag.as_deref(), Some("7"));
     }
 
     #[tokio::test]

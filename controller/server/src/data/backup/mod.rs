@@ -16,6 +16,7 @@ mod sftp;
 mod target;
 mod target_error;
 pub(crate) mod task;
+mod transport;
 pub(crate) mod watch;
 mod write;
 mod writers;

@@ -52,7 +52,7 @@ impl Sftp {
     /// A folder that does not exist is empty, as in a bucket.
     pub(super) async fn entries(&self, folder: &Path) -> Result<ListResult> {
         let (connection, name) = (self.connect().await?, self.name(folder));
-        let mut found = ListResult { common_prefixes: Vec::new(), objects: Vec::new() };
+        let mut found = ListResult { common_prefixes: Vec::new(), objects: Vec::new(), extensions: Default::default() };
         let handle = match connection.session.opendir(&name).await {
             Err(error) if has_status(&error, StatusCode::NoSuchFile) => return Ok(found),
             opened => opened.map_err(|error| of_file(&name, error))?.handle,

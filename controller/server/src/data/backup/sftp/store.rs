@@ -1,9 +1,9 @@
-//! Lets the backup target use an SFTP server as it uses a bucket. The lifetimes are those of the library's `async_trait`.
+//! Lets the backup target use an SFTP server as it uses a bucket.
 
 use std::fmt;
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
 use object_store::path::Path;
@@ -15,42 +15,38 @@ use object_store::{
 use super::files::NewFile;
 use super::{Sftp, refused};
 
-const STORED: PutResult = PutResult { e_tag: None, version: None };
+fn unversioned() -> PutResult {
+    PutResult { e_tag: None, version: None, extensions: Default::default() }
+}
 
+#[async_trait]
 impl ObjectStore for Sftp {
-    fn put_opts<'a: 'f, 'b: 'f, 'f>(
-        &'a self,
-        path: &'b Path,
-        payload: PutPayload,
-        _: PutOptions,
-    ) -> BoxFuture<'f, Result<PutResult>> {
-        Box::pin(async move {
-            let file = self.create(path).await?;
-            let stored = file.write(0, payload).and_then(|()| file.finish()).await;
-            if stored.is_err() {
-                // The first error says more.
-                let _ = file.discard().await;
-            }
-            stored.and(Ok(STORED))
-        })
+    async fn put_opts(&self, path: &Path, payload: PutPayload, _: PutOptions) -> Result<PutResult> {
+        let file = self.create(path).await?;
+        let stored = file.write(0, payload).and_then(|()| file.finish()).await;
+        if stored.is_err() {
+            // The first error says more.
+            let _ = file.discard().await;
+        }
+        stored.and(Ok(unversioned()))
     }
 
-    fn put_multipart_opts<'a: 'f, 'b: 'f, 'f>(
-        &'a self,
-        path: &'b Path,
-        _: PutMultipartOptions,
-    ) -> BoxFuture<'f, Result<Box<dyn MultipartUpload>>> {
-        Box::pin(async move { Ok(Box::new(Upload { file: Arc::new(self.create(path).await?), size: 0 }) as _) })
+    async fn put_multipart_opts(&self, path: &Path, _: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
+        Ok(Box::new(Upload { file: Arc::new(self.create(path).await?), size: 0 }))
     }
 
-    fn get_opts<'a: 'f, 'b: 'f, 'f>(&'a self, path: &'b Path, options: GetOptions) -> BoxFuture<'f, Result<GetResult>> {
-        Box::pin(async move {
-            let meta = self.meta(path).await?;
-            let range = options.range.map_or(Ok(0..meta.size), |range| range.as_range(meta.size)).map_err(refused)?;
-            let (sftp, path, wanted) = (self.clone(), path.clone(), range.clone());
-            // Only if somebody polls it, which a request for the size does not.
-            let content = stream::once(async move { sftp.read(&path, wanted).await }).boxed();
-            Ok(GetResult { payload: GetResultPayload::Stream(content), meta, range, attributes: Default::default() })
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        let meta = self.meta(path).await?;
+        let range = options.range.map_or(Ok(0..meta.size), |range| range.as_range(meta.size)).map_err(refused)?;
+        let (sftp, path, wanted) = (self.clone(), path.clone(), range.clone());
+        // Only if somebody polls it, which a request for the size does not.
+        let content = stream::once(async move { sftp.read(&path, wanted).await }).boxed();
+        Ok(GetResult {
+            payload: GetResultPayload::Stream(content),
+            meta,
+            range,
+            attributes: Default::default(),
+            extensions: Default::default(),
         })
     }
 
@@ -66,27 +62,19 @@ impl ObjectStore for Sftp {
     fn list(&self, folder: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
         let next = |(sftp, mut folders): (Self, Vec<Path>)| async move {
             let Some(folder) = folders.pop() else { return Ok::<_, object_store::Error>(None) };
-            let ListResult { common_prefixes, objects } = sftp.entries(&folder).await?;
+            let ListResult { common_prefixes, objects, .. } = sftp.entries(&folder).await?;
             folders.extend(common_prefixes);
             Ok(Some((stream::iter(objects).map(Ok), (sftp, folders))))
         };
         stream::try_unfold((self.clone(), vec![folder.cloned().unwrap_or_default()]), next).try_flatten().boxed()
     }
 
-    fn list_with_delimiter<'a: 'f, 'b: 'f, 'f>(
-        &'a self,
-        folder: Option<&'b Path>,
-    ) -> BoxFuture<'f, Result<ListResult>> {
-        Box::pin(async move { self.entries(&folder.cloned().unwrap_or_default()).await })
+    async fn list_with_delimiter(&self, folder: Option<&Path>) -> Result<ListResult> {
+        self.entries(&folder.cloned().unwrap_or_default()).await
     }
 
-    fn copy_opts<'a: 'f, 'b: 'f, 'c: 'f, 'f>(
-        &'a self,
-        _: &'b Path,
-        _: &'c Path,
-        _: CopyOptions,
-    ) -> BoxFuture<'f, Result<()>> {
-        Box::pin(async { Err(refused("SFTP cannot copy files")) })
+    async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {
+        Err(refused("SFTP cannot copy files"))
     }
 }
 
@@ -95,6 +83,7 @@ struct Upload {
     size: u64,
 }
 
+#[async_trait]
 impl MultipartUpload for Upload {
     fn put_part(&mut self, part: PutPayload) -> UploadPart {
         let (file, offset) = (Arc::clone(&self.file), self.size);
@@ -102,12 +91,12 @@ impl MultipartUpload for Upload {
         Box::pin(async move { file.write(offset, part).await })
     }
 
-    fn complete<'a: 'f, 'f>(&'a mut self) -> BoxFuture<'f, Result<PutResult>> {
-        Box::pin(async { self.file.finish().await.and(Ok(STORED)) })
+    async fn complete(&mut self) -> Result<PutResult> {
+        self.file.finish().await.and(Ok(unversioned()))
     }
 
-    fn abort<'a: 'f, 'f>(&'a mut self) -> BoxFuture<'f, Result<()>> {
-        Box::pin(self.file.discard())
+    async fn abort(&mut self) -> Result<()> {
+        self.file.discard().await
     }
 }
 
