@@ -25,6 +25,7 @@ mod traffic;
 mod tunnels;
 
 pub use config::{Config, ConfigError};
+pub use host::capacity::usable_memory;
 pub use node::{AgentError, check, remove_everything, run, run_with};
 pub use retirement::Retirement;
 

@@ -25,7 +25,7 @@ use crate::board::BoardFeed;
 use crate::builds::{base_images, build_log, image_tags};
 use crate::controllers::{Client, Controllers};
 use crate::data::replication::Reports;
-use crate::host::capacity;
+use crate::host::machine::Machine;
 use crate::machines::instance::Instance;
 use crate::observability::logs::LogReader;
 use crate::traffic::firewall::{FirewallReport, Sources};
@@ -239,6 +239,7 @@ impl Open<'_> {
         let mut usage = self.session.usage.clone();
         let mut members = self.session.members.clone();
         members.mark_changed();
+        let mut machine = Machine::new();
         let mut beat = tokio::time::interval(HEARTBEAT);
         loop {
             let sent = tokio::select! {
@@ -264,7 +265,7 @@ impl Open<'_> {
                 _ = beat.tick() => {
                     beat.reset_at(pontoon_kit::next_tick(HEARTBEAT).deadline());
                     self.sequence += 1;
-                    let beat = Heartbeat { sequence: self.sequence, free_memory: capacity::free_memory() };
+                    let beat = Heartbeat { sequence: self.sequence, free_memory: machine.memory().available };
                     self.send(vec![AgentMessage::Heartbeat(beat)]).await
                 }
                 directive = directives.message() => match directive {

@@ -1,29 +1,20 @@
 //! The memory and CPU that a host offers to servos.
 
-use pontoon_kit::memory::{self, Memory};
 use pontoon_model::{Capacity, CpuMillis, MemoryBytes};
 
+use super::machine::{self, Machine};
+
 /// Memory and cores for servos. The memory is `configured`, up to what the machine has. By default it is the memory of
-/// the machine, or of the agent's cgroup, minus a reserve and the `foreign` memory, which is used by others.
+/// the machine, or of the agent's container, minus a reserve and the `foreign` memory, which is used by others.
 pub(crate) fn detect(configured: Option<MemoryBytes>, foreign: MemoryBytes) -> Capacity {
-    let total = read().total.min(memory::container_limit().unwrap_or(u64::MAX));
-    let cores = std::thread::available_parallelism().map_or(1, |count| count.get() as u32);
-    Capacity { memory: offered(MemoryBytes(total), configured, foreign), cpu: CpuMillis(cores.saturating_mul(1000)) }
+    let memory = offered(usable_memory(), configured, foreign);
+    Capacity { memory, cpu: CpuMillis(machine::cores().saturating_mul(1000)) }
 }
 
-/// Memory that is available on the machine.
-pub(crate) fn free_memory() -> MemoryBytes {
-    MemoryBytes(read().available)
-}
-
-/// All memory of the machine.
-pub(crate) fn whole_memory() -> MemoryBytes {
-    MemoryBytes(read().total)
-}
-
-/// Zero if the kernel does not tell the memory: then this host offers none.
-fn read() -> Memory {
-    Memory::read().inspect_err(|error| tracing::error!(%error, "cannot read this machine's memory")).unwrap_or_default()
+/// The memory of this machine, or the limit of the container that this process is in. Zero if it is unknown.
+pub fn usable_memory() -> MemoryBytes {
+    let mut machine = Machine::new();
+    machine.container_limit().unwrap_or_else(|| machine.memory().total)
 }
 
 fn offered(total: MemoryBytes, configured: Option<MemoryBytes>, foreign: MemoryBytes) -> MemoryBytes {
@@ -54,6 +45,6 @@ mod tests {
     #[test]
     fn this_machine_has_memory_and_cores() {
         let capacity = detect(None, MemoryBytes(0));
-        assert!(capacity.cpu.0 >= 1000 && free_memory().0 > 0, "{capacity:?}");
+        assert!(capacity.cpu.0 >= 1000 && capacity.memory.0 > 0, "{capacity:?}");
     }
 }

@@ -7,6 +7,7 @@ pub(crate) mod frames;
 pub(crate) mod internal_addresses;
 pub(crate) mod iptables;
 pub(crate) mod lines;
+pub(crate) mod machine;
 pub(crate) mod mtu;
 pub(crate) mod new_folder;
 pub(crate) mod walls;

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::data::replication::Lag;
 use crate::data::volumes::Sizes;
-use crate::host::capacity;
+use crate::host::machine::{self, Machine};
 use crate::runtime::{Runtime, Used};
 
 /// Measures every ten seconds and sends the result.
@@ -30,23 +30,24 @@ pub(crate) struct Meter {
 /// Counters at one time, which only grow.
 struct Counters {
     at: Instant,
-    /// CPU time of the whole machine.
-    cpu: Duration,
     servos: BTreeMap<ServoId, Used>,
 }
 
 impl Meter {
     pub(crate) async fn run(self, usage: watch::Sender<HostUsage>, shutdown: CancellationToken) {
+        let mut machine = Machine::new();
+        // Begins the first interval.
+        machine.cpu();
         let mut before = self.read().await;
         while shutdown.run_until_cancelled(tokio::time::sleep(USAGE_EVERY)).await.is_some() {
             let now = self.read().await;
             let (disk_free, disk_total) = fullest(&self.disks);
-            let (memory_total, free) = (capacity::whole_memory(), capacity::free_memory());
+            let memory = machine.memory();
             usage.send_replace(HostUsage {
-                cpu: rate(now.cpu.saturating_sub(before.cpu), now.at - before.at),
-                cores: std::thread::available_parallelism().map_or(1, |count| count.get() as u32),
-                memory: memory_total.saturating_sub(free),
-                memory_total,
+                cpu: machine.cpu(),
+                cores: machine::cores(),
+                memory: memory.total.saturating_sub(memory.available),
+                memory_total: memory.total,
                 disk_free,
                 disk_total,
                 pressure: pressure(),
@@ -71,7 +72,7 @@ impl Meter {
         // What the machine uses is known even if the runtime does not answer.
         let servos = tokio::time::timeout(USAGE_EVERY, self.runtime.usage()).await;
         let servos = servos.unwrap_or_default().into_iter().map(|used| (used.servo, used)).collect_map();
-        Counters { at: Instant::now(), cpu: busy_time(), servos }
+        Counters { at: Instant::now(), servos }
     }
 }
 
@@ -99,20 +100,6 @@ fn servos(before: &Counters, now: &Counters) -> Vec<ServoUsage> {
     now.servos.values().filter_map(used).collect()
 }
 
-/// The time that all processors together have worked; zero if the kernel does not tell.
-fn busy_time() -> Duration {
-    busy(&fs::read_to_string("/proc/stat").unwrap_or_default()).unwrap_or_default()
-}
-
-/// From the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq and steal, in hundredths of a second.
-fn busy(text: &str) -> Option<Duration> {
-    let times: Vec<u64> =
-        text.lines().next()?.strip_prefix("cpu ")?.split_whitespace().map_while(|time| time.parse().ok()).collect();
-    let [user, nice, system, _idle, _waiting, rest @ ..] = &times[..] else { return None };
-    let hundredths = user + nice + system + rest.iter().take(2).sum::<u64>();
-    Some(Duration::from_millis(hundredths * 10))
-}
-
 fn pressure() -> Option<Pressure> {
     let of = |resource: &str| some_waited(&fs::read_to_string(format!("/proc/pressure/{resource}")).ok()?);
     Some(Pressure { cpu: of("cpu")?, memory: of("memory")?, io: of("io")? })
@@ -124,7 +111,8 @@ fn some_waited(text: &str) -> Option<u8> {
     figure.parse::<f64>().ok().map(|percent| percent.round().clamp(0.0, 100.0) as u8)
 }
 
-/// Free and whole space of the disk with the least free part.
+/// Free and whole space of the disk with the least free part. sysinfo would list every mount, of which each
+/// container adds some, and leave out NFS and tmpfs.
 fn fullest(folders: &[PathBuf]) -> (MemoryBytes, MemoryBytes) {
     let disks = folders.iter().filter_map(|folder| statvfs(folder).ok()).filter(|disk| disk.blocks() > 0);
     let bytes = |blocks: u64, size: u64| MemoryBytes(blocks.saturating_mul(size));
@@ -137,14 +125,6 @@ fn fullest(folders: &[PathBuf]) -> (MemoryBytes, MemoryBytes) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_busy_time_of_a_machine_has_neither_idle_nor_guest_time() {
-        let text = "cpu  100 20 30 9000 700 4 6 50 8 0\ncpu0 1 2 3\n";
-        assert_eq!(busy(text), Some(Duration::from_millis(1600)));
-        assert_eq!((busy(""), busy("cpu  1 2")), (None, None));
-        assert!(busy_time() > Duration::ZERO);
-    }
 
     #[test]
     fn the_pressure_is_that_of_the_last_ten_seconds() {
@@ -166,7 +146,6 @@ mod tests {
         };
         let counters = |at, servos: &[Used]| Counters {
             at,
-            cpu: Duration::ZERO,
             servos: servos.iter().map(|used| (used.servo, used.clone())).collect(),
         };
         let at = Instant::now();

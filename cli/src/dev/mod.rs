@@ -215,7 +215,7 @@ fn layout(data_dir: &Path, args: &DevArgs, ports: &Ports) -> Layout {
             let first = 20_000 + 1_000 * at;
             format!("{first}-{}", first + 999)
         },
-        memory: memory_share(hosts.len() as u64),
+        memory: Some(memory_share(hosts.len() as u64)),
     };
     Layout {
         data_dir: data_dir.to_owned(),
@@ -250,10 +250,10 @@ fn layout(data_dir: &Path, args: &DevArgs, ports: &Ports) -> Layout {
 
 /// The memory that each of `hosts` agents offers, as by default each would offer all memory of this machine. A quarter
 /// of it, at most 2 GiB, is reserved for other programs.
-fn memory_share(hosts: u64) -> Option<MemoryBytes> {
-    let total = pontoon_kit::memory::Memory::read().ok()?.total;
+fn memory_share(hosts: u64) -> MemoryBytes {
+    let total = pontoon_agent::usable_memory().0;
     let offered = total - (total / 4).min(MemoryBytes::mib(2048).0);
-    Some(MemoryBytes::mib(offered / hosts / MemoryBytes::mib(1).0))
+    MemoryBytes::mib(offered / hosts / MemoryBytes::mib(1).0)
 }
 
 #[cfg(test)]
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn hosts_of_one_machine_share_its_memory() {
-        let (one, two) = (memory_share(1).unwrap(), memory_share(2).unwrap());
+        let (one, two) = (memory_share(1), memory_share(2));
         assert!(two.0 * 2 <= one.0 && two > MemoryBytes::mib(16), "{one} {two}");
     }
 }

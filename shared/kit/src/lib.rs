@@ -10,7 +10,6 @@ pub mod file;
 pub mod guard;
 #[cfg(unix)]
 pub mod lock;
-pub mod memory;
 pub mod metrics;
 pub mod network;
 pub mod own_address;
