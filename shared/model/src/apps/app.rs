@@ -62,7 +62,7 @@ pub struct App {
     pub updates_image: bool,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
-    #[since(7)]
+    #[since(8)]
     pub note: String,
 }
 
