@@ -36,6 +36,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 mod membership;
 mod moving;
+mod older_disks;
 mod timing;
 
 use super::network::Network;

@@ -118,6 +118,10 @@ impl ConsensusConfig {
             // `committed` is stored without a sync, so after a power cut the state may be older than what was
             // acknowledged. The first entry of a new term brings it up to date before anyone leads.
             enable_leader_restore: Some(false),
+            // Until the log was compared with the others (`network/compare.rs`).
+            enable_elect: false,
+            // A follower whose disk was put back to an image gets its entries again.
+            allow_log_reversion: Some(true),
             max_payload_entries: MESSAGE_ENTRIES,
             // `compaction.rs` takes snapshots by the size of the log: an entry holds one command or a thousand.
             snapshot_policy: openraft::SnapshotPolicy::Never,

@@ -25,7 +25,7 @@ use super::leadership::{self, Leadership, LeadershipWatch};
 use super::levels::{LevelBlockers, Levels};
 use super::log_store::{IdentityRecord, LogError, LogStore, identity_in, identity_of, replace};
 use super::membership::{self, MembershipQueue};
-use super::network::{Admission, LastHeard, MemberNames, Network, RaftService, keep_warm};
+use super::network::{Admission, Comparer, Continuity, LastHeard, MemberNames, Network, RaftService, keep_warm};
 use super::peers::{Connections, Peers};
 use super::proposer::Proposer;
 use super::read::Reads;
@@ -111,6 +111,7 @@ pub struct Consensus {
     addresses: Addresses,
     names: MemberNames,
     admission: Admission,
+    continuity: Continuity,
     _background: DropGuard,
 }
 
@@ -145,6 +146,8 @@ impl Consensus {
                 return Err(ConsensusError::Start { id, why: error.to_string() });
             }
         };
+        let comparer = Comparer { raft: raft.clone(), log: log.clone(), network: network.clone() };
+        let (continuity, comparing) = (network.continuity().clone(), comparer.clone().begin(others(&raft, id).await?));
         initialize(&raft, &log, &config).await?;
 
         let heard = LastHeard::default();
@@ -187,6 +190,7 @@ impl Consensus {
         runtime::spawn(background.clone().run_until_cancelled_owned(compacting));
         runtime::spawn(background.clone().run_until_cancelled_owned(peers.clone().forget_removed()));
         runtime::spawn(background.clone().run_until_cancelled_owned(keep_warm(network, raft.clone())));
+        runtime::spawn(background.clone().run_until_cancelled_owned(comparing));
 
         let admission = Admission::default();
         if !config.joins || log.is_initialized() || !is_empty(&raft) {
@@ -194,7 +198,7 @@ impl Consensus {
         }
         let names = MemberNames::new(raft.clone(), &config.members);
         let service =
-            RaftService::new(id.0, raft.clone(), names.clone(), snapshots, heard, pace.clone(), admission.clone());
+            RaftService::new(id.0, comparer, names.clone(), snapshots, heard, pace.clone(), admission.clone());
         let service = RaftServer::new(service)
             .max_decoding_message_size(pontoon_proto::MAX_MESSAGE_BYTES)
             .max_encoding_message_size(pontoon_proto::MAX_MESSAGE_BYTES);
@@ -218,6 +222,7 @@ impl Consensus {
             addresses,
             names,
             admission,
+            continuity,
             _background: background.drop_guard(),
         };
         Ok((consensus, service))
@@ -365,6 +370,12 @@ impl Consensus {
         stored.nodes().map(status).collect()
     }
 
+    /// The members that have committed other entries than this controller. They exchange none with it.
+    pub fn diverged(&self) -> Vec<ControllerName> {
+        let members = self.members().into_iter();
+        members.filter(|member| self.continuity.has_diverged_from(member.id.0)).map(|member| member.name).collect()
+    }
+
     /// Waits until the consensus fails by itself (a disk error, an entry of a newer version) and returns the reason.
     pub async fn failed(&self) -> String {
         match leadership::wait_for_some(&mut self.failure.clone(), Option::clone).await {
@@ -381,6 +392,13 @@ impl Consensus {
         }
         self.log.close().await;
     }
+}
+
+/// The other members by what the store has; none for a new store.
+async fn others(raft: &Raft, id: ControllerId) -> Result<Vec<(u64, Peer)>, ConsensusError> {
+    let members = raft.with_raft_state(|state| state.membership_state.effective().membership().clone()).await;
+    let members = members.map_err(|error| ConsensusError::Start { id, why: error.to_string() })?;
+    Ok(members.nodes().filter(|(other, _)| **other != id.0).map(|(other, peer)| (*other, peer.clone())).collect())
 }
 
 /// Whether this controller has neither entries nor a snapshot.

@@ -83,6 +83,7 @@ crate::grpc::services! {
         "PreVote" => pre_vote(one RaftMessage) -> one RaftMessage;
         "SnapshotOffer" => snapshot_offer(one RaftMessage) -> one RaftMessage;
         "Snapshot" => snapshot(stream RaftMessage) -> one RaftMessage;
+        "CompareLogs" => compare_logs(one RaftMessage) -> one RaftMessage;
         "TransferLeader" => transfer_leader(one RaftMessage) -> one RaftMessage;
     }
 }

@@ -89,7 +89,7 @@ impl Cluster {
         at
     }
 
-    async fn join(&mut self, voter: bool) -> usize {
+    pub(super) async fn join(&mut self, voter: bool) -> usize {
         let at = self.newcomer().await;
         let entering = members::join(self.consensus(at), self.members[at].grpc, voter, std::future::ready(()));
         timeout(BOUND, entering).await.expect("in time").unwrap();

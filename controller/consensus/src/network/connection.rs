@@ -99,6 +99,13 @@ impl Connection {
         RPCError::Timeout(Timeout { action, id: self.id(), target: self.target, timeout: after })
     }
 
+    fn check_continuity(&self) -> Result<(), RpcError> {
+        if self.network.continuity().may_send_to(self.target) {
+            return Ok(());
+        }
+        Err(RPCError::Unreachable(Unreachable::new(&Status::aborted("it may have commits that this log lacks"))))
+    }
+
     /// Sends one heartbeat. openraft bounds the wait.
     async fn heartbeat(
         &self,
@@ -157,6 +164,7 @@ impl NetStreamAppend<TypeConfig> for Connection {
             // Wait for the first request before connecting: this is where openraft pauses after a failure. A controller
             // whose process is gone would otherwise refuse a thousand connections per second.
             let Some(first) = input.next().await else { return Ok(Box::pin(stream::empty()) as AppendResults<'s>) };
+            self.check_continuity()?;
             let input = stream::once(std::future::ready(first)).chain(input);
             if self.purpose == Purpose::Heartbeats {
                 let connection = &*self;
@@ -277,6 +285,7 @@ impl NetSnapshot<TypeConfig> for Connection {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        self.check_continuity()?;
         transfer::send(self, vote, snapshot, cancel).await
     }
 }

@@ -6,8 +6,8 @@ use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
-use pontoon_model::wire;
 use pontoon_model::wire::{Wire, WireError};
+use pontoon_model::{Digest, wire};
 use pontoon_proto::RaftMessage;
 use serde::{Deserialize, Serialize};
 
@@ -120,6 +120,32 @@ pub(super) enum Transferred {
         expected: Option<LogIdRecord>,
         actual: Option<LogIdRecord>,
     },
+}
+
+/// Identifies an entry by its content: a controller that has gone back in time may use a term and an index again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct EntryMark {
+    pub(super) index: u64,
+    /// `None` if the entry was purged.
+    pub(super) digest: Option<Digest>,
+}
+
+/// Sent to each other controller after a start, whatever the cluster's level is.
+#[wire(kind = 631, level = 7)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CompareLogs {
+    pub(super) committed: Option<EntryMark>,
+    /// Set if the receiver is to send a snapshot first, in a term after this one.
+    pub(super) wants_state_after: Option<u64>,
+}
+
+#[wire(kind = 632, level = 7)]
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LogsCompared {
+    pub(super) committed: Option<EntryMark>,
+    /// Whether it has committed the entry in the request, or another one at that index; `None` if it cannot tell.
+    pub(super) has_yours: Option<bool>,
+    pub(super) is_voter: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -334,6 +360,7 @@ mod tests {
         let mut ballot = VoteRequest::new(vote(), Some(log_id(3)));
         ballot.leadership_transfer = true;
         let meta = SnapshotMeta { last_log_id: Some(log_id(3)), ..SnapshotMeta::default() };
+        let committed = Some(EntryMark { index: 3, digest: Some(Digest([1; 32])) });
         let all = [
             bytes(Append::from_request(&request).unwrap()),
             bytes(Appended::Flushed(Some((&log_id(3)).into()))),
@@ -350,6 +377,8 @@ mod tests {
             bytes(Transferred::Accepted),
             bytes(Transferred::VoteChanged { expected: (&vote()).into(), actual: (&vote()).into() }),
             bytes(Transferred::NotFlushed { expected: Some((&log_id(3)).into()), actual: None }),
+            bytes(CompareLogs { committed, wants_state_after: Some(2) }),
+            bytes(LogsCompared { committed, has_yours: Some(true), is_voter: true }),
         ];
         expect_test::expect_file!["message.golden"].assert_eq(&(all.join("\n") + "\n"));
     }

@@ -1,6 +1,8 @@
 //! Raft between controllers: gRPC over mTLS, one connection per peer and purpose, and a deadline for every request.
 
+mod compare;
 mod connection;
+mod continuity;
 mod heartbeats;
 pub(super) mod link;
 mod message;
@@ -21,7 +23,9 @@ use pontoon_kit::Credentials;
 use pontoon_proto::services::RaftClient;
 use tonic::transport;
 
+pub(super) use self::compare::Comparer;
 pub(super) use self::connection::Connection;
+pub(super) use self::continuity::Continuity;
 use self::link::Link;
 pub(super) use self::sender::MemberNames;
 pub use self::server::{Admission, LastHeard, RaftService};
@@ -47,12 +51,18 @@ struct Shared {
     id: u64,
     credentials: Credentials,
     addresses: Addresses,
+    continuity: Continuity,
     channels: Mutex<HashMap<(u64, SocketAddr, Purpose), Link>>,
 }
 
 impl Network {
     pub(super) fn new(id: u64, credentials: Credentials, addresses: Addresses) -> Self {
-        Self { shared: Arc::new(Shared { id, credentials, addresses, channels: Mutex::default() }) }
+        let (continuity, channels) = Default::default();
+        Self { shared: Arc::new(Shared { id, credentials, addresses, continuity, channels }) }
+    }
+
+    pub(super) fn continuity(&self) -> &Continuity {
+        &self.shared.continuity
     }
 
     fn connection(&self, target: u64, node: &Peer, purpose: Purpose) -> Connection {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use futures_util::{Stream, StreamExt, stream};
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::VoteRequest;
 use openraft::storage::Snapshot;
 use pontoon_model::ControllerId;
 use pontoon_model::wire::Wire;
@@ -16,10 +17,11 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::super::snapshot::SnapshotStore;
 use super::super::timing::Pace;
-use super::super::types::Raft;
+use super::super::types::{Raft, TypeConfig};
+use super::compare::Comparer;
 use super::message::{
-    self, Append, Appended, Ballot, MessageError, SnapshotArrived, SnapshotOffer, SnapshotTaken, Transfer, Transferred,
-    Voted,
+    self, Append, Appended, Ballot, CompareLogs, MessageError, SnapshotArrived, SnapshotOffer, SnapshotTaken, Transfer,
+    Transferred, Voted,
 };
 use super::sender::{MemberNames, Sender};
 use super::{link, transfer};
@@ -45,6 +47,7 @@ impl LastHeard {
 pub struct RaftService {
     id: u64,
     raft: Raft,
+    comparer: Comparer,
     names: MemberNames,
     snapshots: Arc<SnapshotStore>,
     heard: LastHeard,
@@ -66,14 +69,14 @@ impl Admission {
 impl RaftService {
     pub(in super::super) fn new(
         id: u64,
-        raft: Raft,
+        comparer: Comparer,
         names: MemberNames,
         snapshots: Arc<SnapshotStore>,
         heard: LastHeard,
         pace: Pace,
         admission: Admission,
     ) -> Self {
-        Self { id, raft, names, snapshots, heard, pace, admission }
+        Self { id, raft: comparer.raft.clone(), comparer, names, snapshots, heard, pace, admission }
     }
 
     /// Refuses callers that are not controllers, and all callers once this controller has stopped: a stopped openraft
@@ -85,6 +88,18 @@ impl RaftService {
         }
         self.raft.metrics().borrow_watched().running_state.clone().map_err(stopped)?;
         Ok(sender)
+    }
+
+    /// Decodes a request for a vote, and refuses a candidate that is known to lack committed entries.
+    fn ballot(&self, request: &Request<RaftMessage>) -> Result<(u64, VoteRequest<TypeConfig>), Status> {
+        let (mut sender, from, ballot): (_, _, Ballot) = self.decode(request)?;
+        sender.check_vote(from, &ballot.vote)?;
+        self.comparer.check_history_of(from)?;
+        let ballot = VoteRequest::from(ballot);
+        if !self.comparer.continuity().may_elect(ballot.last_log_id.map_or(0, |last| last.index())) {
+            return Err(Status::aborted("another controller may have committed entries that the candidate lacks"));
+        }
+        Ok((from, ballot))
     }
 
     fn decode<T: Wire>(&self, request: &Request<RaftMessage>) -> Result<(Sender, u64, T), Status> {
@@ -114,13 +129,16 @@ impl services::Raft for RaftService {
 
     async fn append(&self, request: Request<Streaming<RaftMessage>>) -> Result<Response<Self::AppendStream>, Status> {
         let mut sender = self.admit(&request)?;
-        let (id, heard) = (self.id, self.heard.clone());
+        let (id, heard, comparer) = (self.id, self.heard.clone(), self.comparer.clone());
         let caller = Arc::new(AtomicU64::new(0));
         let answers_to = caller.clone();
         let requests = request.into_inner().map(move |message| {
             let (from, append): (u64, Append) = message::decode_from(id, &message?).map_err(refused)?;
             sender.check_vote(from, &append.vote)?;
-            answers_to.store(from, Ordering::Relaxed);
+            let is_first = answers_to.swap(from, Ordering::Relaxed) != from;
+            if is_first {
+                comparer.check_history_of(from)?;
+            }
             append.into_request().map_err(|error| Status::invalid_argument(error.to_string()))
         });
         // The first invalid message ends the stream; the last answer says why, and the caller starts a new stream.
@@ -148,17 +166,21 @@ impl services::Raft for RaftService {
     }
 
     async fn vote(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        let (mut sender, from, ballot): (_, _, Ballot) = self.decode(&request)?;
-        sender.check_vote(from, &ballot.vote)?;
-        let voted = self.raft.vote(ballot.into()).await.map_err(stopped)?;
+        let (from, ballot) = self.ballot(&request)?;
+        let voted = self.raft.vote(ballot).await.map_err(stopped)?;
         encode(self.id, from, Voted::from(&voted)).map(Response::new)
     }
 
     async fn pre_vote(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        let (mut sender, from, ballot): (_, _, Ballot) = self.decode(&request)?;
-        sender.check_vote(from, &ballot.vote)?;
-        let voted = self.raft.pre_vote(ballot.into()).await.map_err(stopped)?;
+        let (from, ballot) = self.ballot(&request)?;
+        let voted = self.raft.pre_vote(ballot).await.map_err(stopped)?;
         encode(self.id, from, Voted::from(&voted)).map(Response::new)
+    }
+
+    async fn compare_logs(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
+        let (mut sender, from, request): (_, _, CompareLogs) = self.decode(&request)?;
+        sender.check_id(from)?;
+        encode(self.id, from, self.comparer.answer(from, request).await?).map(Response::new)
     }
 
     async fn snapshot_offer(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
@@ -171,6 +193,7 @@ impl services::Raft for RaftService {
     async fn snapshot(&self, request: Request<Streaming<RaftMessage>>) -> Result<Response<RaftMessage>, Status> {
         let sender = self.admit(&request)?;
         let received = transfer::receive(self.id, sender, self.snapshots.clone(), request.into_inner()).await?;
+        self.comparer.check_history_of(received.from)?;
         let snapshot = Snapshot { meta: received.meta, snapshot: received.file };
         let last = snapshot.meta.last_log_id.map(|id| id.index());
         let taken = self.raft.install_full_snapshot(received.vote, snapshot).await.map_err(stopped)?;

@@ -63,7 +63,11 @@ const MATRIX: &[(&str, &[&str], MayCall)] = &[
         ],
         MayCall::Controller,
     ),
-    ("Raft", &["Append", "Vote", "PreVote", "SnapshotOffer", "Snapshot", "TransferLeader"], MayCall::Controller),
+    (
+        "Raft",
+        &["Append", "Vote", "PreVote", "SnapshotOffer", "Snapshot", "CompareLogs", "TransferLeader"],
+        MayCall::Controller,
+    ),
 ];
 
 /// Much longer than any call takes.
@@ -297,6 +301,12 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
             let membership = (last, (Vec::<u64>::new(), Vec::<u64>::new()));
             let begin = raft_message(624, &(vote, (last, membership), 1_u64, 1_u64, 0_u64));
             raft.snapshot(tokio_stream::iter([begin])).await.map(drop)
+        }
+        "/pontoon.Raft/CompareLogs" => {
+            // Bytes without a length before them.
+            let json: [u8; 30] = *br#"{"from":1,"to":1,"message":{}}"#;
+            let body = pontoon_model::wire::seal(631, 7, &json).unwrap().into();
+            raft.compare_logs(RaftMessage { body }).await.map(drop)
         }
         "/pontoon.Raft/TransferLeader" => raft.transfer_leader(raft_message(627, &(vote, 1_u64, last))).await.map(drop),
         "/pontoon.Agents/GetBlob"
