@@ -209,12 +209,14 @@ async fn run_on(
     let (silent, silence) = watch::channel(false);
     let outputs = Outputs { board, builds: wanted_builds, needed, silent };
     let kept_logs = KeptLogs::new(folders.kept_logs.clone());
-    let mut reconciler =
-        Reconciler::new(journal, listen, Arc::clone(&runtime), Arc::clone(&blobs), kept_logs.clone(), outputs);
-    reconciler.recover().await?;
-
     // The other parts stop after the reconciler, so that the controllers still get its last reports.
     let parts_end = CancellationToken::new();
+    let volumes = Volumes::new(config.name.clone(), folders.volumes(), Arc::clone(&runtime), parts_end.clone());
+    let serials = volumes.serials.clone();
+    let mut reconciler =
+        Reconciler::new(journal, listen, Arc::clone(&runtime), Arc::clone(&blobs), kept_logs.clone(), serials, outputs);
+    reconciler.recover().await?;
+
     let _guard = parts_end.clone().drop_guard();
     let mut parts = JoinSet::new();
     // Those that carry the connections of servos go on if the agent retires.
@@ -229,7 +231,6 @@ async fn run_on(
         let (reports, lag) = (members.clone(), lag.clone());
         let host = replication::Host { runtime: Arc::clone(&runtime), internal: Arc::clone(&internal), reports, lag };
         parts.spawn_boxed(host.run(board_feed.clone(), parts_end.clone()));
-        let volumes = Volumes::new(config.name.clone(), folders.volumes(), Arc::clone(&runtime), parts_end.clone());
         parts.spawn_boxed(volumes.clone().renew_with_replicas(Arc::clone(&internal)));
         Tunnels { internal, volumes, upgrader: Upgrader { folder: folders.data.join("upgrade") } }
     });

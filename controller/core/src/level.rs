@@ -160,3 +160,6 @@ pub const RECONFIGURED_SERVICES: u32 = 6;
 
 /// From this level on a watched deployment keeps the time at which it went live as its end.
 pub const STABLE_END_TIME: u32 = 6;
+
+/// From this level on, serials show when a disk has gone back in time (decision 0060).
+pub const SERIALS: u32 = 7;

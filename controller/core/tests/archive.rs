@@ -371,3 +371,36 @@ fn the_wal_after_a_base_backup_counts_towards_its_size() {
     let copies = copies(&world);
     assert_eq!(copies.wal_bytes_after(&copies.snapshots[0]), 3);
 }
+
+/// One with a base backup and some WAL after it.
+fn archiving() -> World {
+    let mut world = world();
+    begin_series(&mut world, "c");
+    first_base(&mut world);
+    append(&mut world, 3);
+    world
+}
+
+#[test]
+fn an_older_server_is_restored_to_the_end_of_its_archive() {
+    let mut world = archiving();
+    let (kind, late) = (CopyKind::Wal { history: open(&world).id }, next_chunk(&world));
+    let note = crate::older_disks::older_on(&mut world, "db", "a", kind);
+    world.apply(note).unwrap();
+    let (to, until) = (Some(name("a")), Some(RecoveryTarget::Latest));
+    assert_eq!(copies(&world).task.unwrap().action, VolumeAction::Restore { snapshot: 1, to, until, from: None });
+    refused(advance(&mut world, late), RejectedKind::Conflict, "has changed");
+    assert!(!wal_archive::is_wanted(&world.state, &name("db")));
+}
+
+#[test]
+fn the_time_that_an_older_state_has_missed_is_not_restorable() {
+    let mut world = archiving();
+    let (history, missed) = (open(&world).id, later(&world, 2));
+    world.tick(Duration::from_secs(4));
+    world.apply(NoteNewerPlace { place: Place::Host(name("c")) }).unwrap();
+    let idle = ArchiveStep::Idle { history, at: world.input().now };
+    refused(advance(&mut world, idle), RejectedKind::Conflict, "has changed");
+    let action = VolumeAction::Restore { snapshot: 1, to: None, until: Some(RecoveryTarget::Time(missed)), from: None };
+    refused(start(&mut world, "db", action), RejectedKind::Conflict, "ends before that time");
+}

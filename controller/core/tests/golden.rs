@@ -473,6 +473,24 @@ fn commands() -> Vec<Command> {
         NoteDrill { operation: OperationId(1), measured: measured() }.into(),
         ConfirmRecoveryKit {}.into(),
         NoteFence { url: "s3://b".into(), is_fenced: true }.into(),
+        RaiseSerial { place: Place::Storage("s3://b".into()) }.into(),
+        NoteNewerPlace { place: Place::Host(name("a")) }.into(),
+        NoteCopy {
+            app: name("db"),
+            folders: vec!["db/data.7".into()],
+            copy: LastCopy::at(9, CopyKind::Wal { history: 3 }),
+        }
+        .into(),
+        NoteOlderFolders {
+            app: name("db"),
+            folders: vec!["db/data.7".into()],
+            found: 4,
+            of_replica: 9,
+            may_have_changed: true,
+        }
+        .into(),
+        KeepOlderVolumes { app: name("db") }.into(),
+        NoteLosses { losses: [(name("db"), [(2, Some(Loss::Files))].into())].into() }.into(),
         ProtectApp { app: name("db"), is_protected: true }.into(),
         Undelete { deletion: DeletionId(1) }.into(),
         Purge {
@@ -869,6 +887,7 @@ fn copies(at: Timestamp) -> Copies {
             why: "why".into(),
             delete_at: Some(at),
             has_writes_after: None,
+            replaced_by_copy_of: None,
         }],
         task: Some(VolumeTask {
             only: [].into(),
@@ -894,6 +913,7 @@ fn replicated_copies(at: Timestamp) -> Copies {
         why: "why".into(),
         delete_at: None,
         has_writes_after: Some(at),
+        replaced_by_copy_of: None,
     };
     let actions = [
         VolumeAction::UseReplica { how: Takeover::Automatic, synced_at: Some(at) },
@@ -1439,6 +1459,13 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "CopiesRow", &CopiesRow { app: name("web"), copies: copies(at) });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("db"), copies: archived_copies(at) });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("notes"), copies: replicated_copies(at) });
+    let went_back = Copies {
+        last_copies: [("notes/data.7".into(), LastCopy { kind: CopyKind::Replica, began: 8, serial: 9 })].into(),
+        older: Some(OlderVolumes { folders: vec!["notes/data.7".into()], newer: CopyKind::Snapshot }),
+        leftovers: vec![Leftover { replaced_by_copy_of: Some(at), ..copies(at).leftovers.remove(0) }],
+        ..Copies::default()
+    };
+    row(&mut text, "CopiesRow", &CopiesRow { app: name("notes"), copies: went_back });
     let dumps = vec![Dump { app: name("db"), state: DumpState::Unverified, error: Some("why".into()) }];
     let snapshots = vec![VolumeSnapshot { dumps, is_requested: true, archived_lsn: Some(7), ..snapshot() }];
     row(

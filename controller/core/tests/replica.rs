@@ -18,7 +18,7 @@ pub fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
     text.parse().unwrap()
 }
 
-fn app() -> AppName {
+pub fn app() -> AppName {
     name("notes")
 }
 
@@ -51,16 +51,16 @@ fn deploy(world: &mut World, replica: Option<Failover>) -> Outcome {
     world.build_with(&app(), HealthCheck::default(), settings).inspect(|_| drop(world.converge()))
 }
 
-fn copies(world: &World) -> Copies {
+pub fn copies(world: &World) -> Copies {
     world.state.copies_of(&app()).cloned().unwrap_or_default()
 }
 
-fn host(world: &World) -> HostName {
+pub fn host(world: &World) -> HostName {
     world.state.volumes_of(&app()).unwrap().host.clone()
 }
 
 /// Adds, removes and updates the replica as far as that is due. Returns whether it was updated.
-fn advance(world: &mut World) -> bool {
+pub fn advance(world: &mut World) -> bool {
     while let Some(step) = volume_replica::next_step(&world.state, &app(), world.input().now) {
         world.apply(AdvanceReplica { app: app(), step }).unwrap();
     }
@@ -89,21 +89,21 @@ pub fn lose(world: &mut World, host: &str) {
     pass(world, Duration::from_secs(15));
 }
 
-fn start(world: &mut World, action: VolumeAction) -> Outcome {
+pub fn start(world: &mut World, action: VolumeAction) -> Outcome {
     world.apply(StartVolumeTask::new(app(), action))
 }
 
-fn step(world: &mut World, step: TaskStep) -> Outcome {
+pub fn step(world: &mut World, step: TaskStep) -> Outcome {
     world.apply(AdvanceVolumeTask { app: app(), attempt: copies(world).task.unwrap().attempt, step })
 }
 
-fn finish(world: &mut World) -> Outcome {
+pub fn finish(world: &mut World) -> Outcome {
     step(world, TaskStep::Halt)?;
     world.converge();
     step(world, TaskStep::Copied(["data".into()].into())).inspect(|_| drop(world.converge()))
 }
 
-fn use_replica(how: Takeover) -> VolumeAction {
+pub fn use_replica(how: Takeover) -> VolumeAction {
     VolumeAction::UseReplica { how, synced_at: None }
 }
 

@@ -65,6 +65,7 @@ pub use data::replication::{
     Layout, Member, MemberNotes, MemberOrders, MemberReport, MemberState, Protection, ReplicationRow, Stage, Standing,
     Term, WalPosition,
 };
+pub use data::serial::{CopyKind, LastCopy, OlderVolumes, PlaceSerial, PlaceSerials};
 pub use data::service::{Capability, ServiceSettings};
 pub use data::snapshot::{
     Copies, CopiesRow, EndedTask, FileType, Leftover, Location, Loss, Place, Repository, Retention, SnapshotFile,

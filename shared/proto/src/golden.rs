@@ -591,6 +591,9 @@ fn copies_of_volumes(text: &mut String) {
         Transfer::ReceiveUpdate { folders: folders(), id: 2, from: name("a"), bytes: 9, seal: Some(4) },
         Transfer::Seal { folders: folders(), number: Some(4) },
         Transfer::Sync { folders: folders() },
+        Transfer::VolumeSerial { folders: folders(), known: 4, raise_to: 9 },
+        Transfer::PlaceSerial { writer: 5, raise_to: 9 },
+        Transfer::ListCopies { app: "web".parse().unwrap() },
     ]);
     let leases = [Purpose::GrantLeases { app: app() }, Purpose::AskLease { from: name("b"), folders: folders() }];
     let dump =
@@ -615,6 +618,7 @@ fn copies_of_volumes(text: &mut String) {
     ] {
         message(text, "Change", &change);
     }
+    message(text, "FoundSerial", &FoundSerial { serial: Some(3), may_have_changed: true });
     for state in [CopyState::Empty, CopyState::Has { update: 2 }, CopyState::Unusable { why: "why".into() }] {
         message(text, "CopyState", &state);
     }

@@ -172,6 +172,22 @@ pub enum Transfer {
     Sync {
         folders: Folders,
     },
+    /// Answers with a [`crate::volumes::FoundSerial`]. Unless that is below `known`, servos may use the folders, and
+    /// their serial becomes at least `raise_to`. Needs feature level 7, like the following.
+    VolumeSerial {
+        folders: Folders,
+        known: u64,
+        raise_to: u64,
+    },
+    /// The same for the serial that the cluster with this [`pontoon_model::BackupWriter::since`] keeps on the host.
+    PlaceSerial {
+        writer: u64,
+        raise_to: u64,
+    },
+    /// Sends the paths of the snapshots and WAL of an app, and of the files of its repositories, one in each line.
+    ListCopies {
+        app: AppName,
+    },
 }
 
 /// The answer of a gRPC method that serves a tunnel.

@@ -101,6 +101,16 @@ pub enum Change {
     },
 }
 
+/// The serial that a host had on its disk (docs/decisions/0060).
+#[wire(kind = 463, level = 7)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FoundSerial {
+    /// `None` if the folders are missing, and 0 if they have no serial.
+    pub serial: Option<u64>,
+    /// For a serial that is too low: whether a servo may have written to the folders since they went back in time.
+    pub may_have_changed: bool,
+}
+
 /// The first answer of a host that is asked to take an update.
 #[wire(kind = 461, level = 5)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -70,8 +70,13 @@ impl Reconciler {
         }
     }
 
-    fn act(&mut self, assignment: &Assignment, actions: Vec<Action>) {
+    fn act(&mut self, assignment: &Assignment, mut actions: Vec<Action>) {
         let specs: BTreeMap<ServoId, &ServoSpec> = assignment.servos.iter().map(|spec| (spec.id, spec)).collect_map();
+        let must_wait = |action: &mut Action| {
+            let (Action::Prepare(servo) | Action::Start(servo) | Action::Restart(servo)) = action else { return false };
+            specs.get(servo).is_some_and(|spec| !spec.volumes.values().all(|mount| self.serials.admit(&mount.folder)))
+        };
+        self.awaits_serials = actions.extract_if(.., must_wait).count() > 0;
         let ready = self.lease_ports(&specs, &actions);
         for action in actions {
             match action {

@@ -27,6 +27,7 @@ use super::ready::{Check, Health};
 use crate::board::Board;
 use crate::bundles::blobs::Blobs;
 use crate::config::PortRange;
+use crate::data::volumes::Serials;
 use crate::observability::kept_logs::KeptLogs;
 use crate::runtime::{Found, FoundState, Runtime, RuntimeError, RuntimeEvent};
 use crate::traffic::internal::InFlight;
@@ -44,6 +45,8 @@ const AUDIT: Duration = Duration::from_secs(10);
 const ADOPT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Longest grace period of a servo that never became ready: it has no in-flight requests.
 const UNREADY_GRACE: Duration = Duration::from_secs(5);
+/// Between two passes while a servo waits for the check of its volumes.
+const SERIALS_POLL: Duration = Duration::from_millis(100);
 /// How long to wait for running starts and stops before all servos are stopped.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -129,6 +132,9 @@ pub(crate) struct Reconciler {
     list_again: bool,
     silence: Silence,
     measuring: bool,
+    serials: Serials,
+    /// Whether a servo waits for the leader to check its volumes.
+    awaits_serials: bool,
     /// The newest assignment, if it could not be written to the journal, and the reason.
     refused: Option<(Assignment, String)>,
 }
@@ -140,6 +146,7 @@ impl Reconciler {
         runtime: Arc<dyn Runtime>,
         blobs: Arc<Blobs>,
         kept_logs: KeptLogs,
+        serials: Serials,
         outputs: Outputs,
     ) -> Self {
         let (sender, notes) = mpsc::channel(NOTES);
@@ -158,6 +165,8 @@ impl Reconciler {
             list_again: false,
             silence,
             measuring: false,
+            serials,
+            awaits_serials: false,
             refused: None,
         }
     }
@@ -281,6 +290,9 @@ impl Reconciler {
     }
 
     fn until_next_wake(&self) -> Duration {
+        if self.awaits_serials {
+            return SERIALS_POLL;
+        }
         let at = self.tracks.values().filter_map(Track::wake_at).filter(|at| *at > now()).min();
         at.map_or(AUDIT, |at| at.since(now()) + Duration::from_millis(1))
     }

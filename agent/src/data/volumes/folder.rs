@@ -48,6 +48,12 @@ pub(super) fn lock(folder: &Path) -> io::Result<File> {
     }
 }
 
+/// The highest number that follows `prefix` in the name of a file in `folder`.
+pub(super) fn number_after(folder: &Path, prefix: &str) -> io::Result<Option<u64>> {
+    let names = std::fs::read_dir(folder)?.map(|found| Ok(found?.file_name())).collect::<io::Result<Vec<_>>>()?;
+    Ok(names.iter().filter_map(|name| name.to_str()?.strip_prefix(prefix)?.parse().ok()).max())
+}
+
 /// Empties a folder, or creates it.
 pub(super) fn renew(folder: &Path) -> io::Result<()> {
     remove(folder)?;

@@ -8,10 +8,12 @@ mod capture;
 mod dump;
 mod folder;
 mod lease;
+mod listing;
 mod pause;
 mod pipe;
 mod records;
 mod restic;
+mod serial;
 mod sizes;
 #[cfg(test)]
 mod tests;
@@ -20,6 +22,7 @@ mod tree;
 mod update;
 mod walk;
 
+pub(crate) use serial::Serials;
 pub(crate) use sizes::{Sizes, measure};
 pub(crate) use transfer::Volumes;
 

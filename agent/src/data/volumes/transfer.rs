@@ -21,7 +21,7 @@ use super::capture::{Capture, View};
 use super::folder::{self, Space};
 use super::pipe::{Pipe, Waiter};
 use super::update::{Receiver, Sender};
-use super::{Roots, restic};
+use super::{Roots, Serials, listing, restic};
 use crate::host::disk;
 use crate::host::new_folder::{NewFolder, remove};
 use crate::runtime::docker::UID;
@@ -45,6 +45,7 @@ pub(crate) struct Volumes {
     pub(super) root: PathBuf,
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) shutdown: CancellationToken,
+    pub(crate) serials: Serials,
     /// Held during a pause, so that a snapshot and an update do not resume each other's servos.
     pausing: Arc<Mutex<()>>,
 }
@@ -53,7 +54,7 @@ impl Volumes {
     pub(crate) fn new(host: HostName, root: PathBuf, runtime: Arc<dyn Runtime>, shutdown: CancellationToken) -> Self {
         // What a crash has left. If it cannot be removed, it only takes space.
         let _ = remove(&root.join(SCRATCH));
-        Self { host, root, runtime, shutdown, pausing: Arc::default() }
+        Self { host, serials: Serials::new(root.clone()), root, runtime, shutdown, pausing: Arc::default() }
     }
 
     pub(crate) async fn serve(self, transfer: Transfer, tunnel: Tunnel) {
@@ -120,6 +121,15 @@ impl Volumes {
                 folder::create_all(&roots, |new| import.unpack(pipe, &new[""]))?;
             }
             Transfer::Sync { folders } => self.paths(&folders)?.values().try_for_each(|root| folder::sync(root))?,
+            Transfer::VolumeSerial { folders, known, raise_to } => {
+                let found = self.serials.confirm(&self.paths(&folders)?, known, raise_to)?;
+                out.write_all(&wire::encode(&found).map_err(io::Error::other)?)?;
+            }
+            Transfer::PlaceSerial { writer, raise_to } => {
+                let found = self.serials.of_place(&format!("{}.{writer}", self.host), raise_to)?;
+                out.write_all(&wire::encode(&found).map_err(io::Error::other)?)?;
+            }
+            Transfer::ListCopies { app } => listing::write_copies(&self.root, &app, &mut out)?,
         }
         out.flush()
     }

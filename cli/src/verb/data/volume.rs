@@ -63,6 +63,13 @@ pub enum Verb {
         #[command(flatten)]
         app: AppArg,
     },
+    /// Go on with volumes that have gone back in time, as after a return to a disk image
+    Keep {
+        #[command(flatten)]
+        app: AppArg,
+        #[command(flatten)]
+        yes: YesArg,
+    },
     /// Cancel a snapshot, move or restore; the volumes stay as they were
     Cancel(AppArg),
     /// Remove an unused volume; its files are set aside until `pontoon volume prune`
@@ -130,6 +137,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             let changed = client.send(call::cancel_volume_task(&app_of(&app)?)).await?;
             output::print(format, &changed, |_| "cancelled; the volumes are as they were".to_owned())?;
         }
+        Verb::Keep { app, yes } => keep(session, &app_of(&app)?, &yes).await?,
         Verb::Remove { name, app, yes } => remove(session, &app_of(&app)?, &name, &yes).await?,
         Verb::Prune { snapshots, app, yes } => prune(session, &app_of(&app)?, snapshots, &yes).await?,
     }
@@ -143,6 +151,20 @@ async fn restore_other(session: &Session, app: &AppName, from: AppName, args: ta
     let action = VolumeAction::Restore { snapshot: source.snapshot, to: args.to, until: None, from: Some(from) };
     let data = task::run(session, app, action).await?;
     Ok(output::print(session.format, &data, |data| format!("restored {what} into {app} on {}", task::host(data)))?)
+}
+
+async fn keep(session: &Session, app: &AppName, yes: &YesArg) -> anyhow::Result<()> {
+    let data = session.client.send(call::show_data(app)).await?;
+    if !data.went_back {
+        bail!("the volumes of {app} have not gone back in time, so there is nothing to choose");
+    }
+    yes.confirm(app, &format!("lets {app} go on with its older files, without the writes that only its copies have"))?;
+    let changed = session.client.send(call::keep_volumes(app)).await?;
+    let mut done = format!("{app} goes on with its older files, and is copied again. Its snapshots expire as usual");
+    if let Some(host) = data.replica.and_then(|replica| replica.host) {
+        done += &format!("; the former replica stays on {host} until `pontoon volume prune --app {app}`");
+    }
+    Ok(output::print(session.format, &changed, |_| done)?)
 }
 
 async fn remove(session: &Session, app: &AppName, name: &str, yes: &YesArg) -> anyhow::Result<()> {
@@ -193,7 +215,7 @@ async fn prune(session: &Session, app: &AppName, snapshots: bool, yes: &YesArg) 
 }
 
 fn leftovers(all: &[Leftover]) -> String {
-    let row = |Leftover { location, since, why, delete_at, has_writes_after }: &Leftover| {
+    let row = |Leftover { location, since, why, delete_at, has_writes_after, .. }: &Leftover| {
         let deleted = if delete_at.is_some() { "automatically" } else { "by `pontoon volume prune`" };
         let why = match has_writes_after {
             Some(time) => format!("{why}; only it has the writes after {}", ranges::utc(*time)),

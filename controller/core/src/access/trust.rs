@@ -234,6 +234,10 @@ impl State {
     /// is reset, because the next machine of this name counts its starts from the beginning.
     fn revoke_host(&mut self, name: &str) {
         let Some(host) = self.hosts.values().find(|host| host.name.as_str() == name).cloned() else { return };
+        // The next machine of this name may be another.
+        if let Some(serial) = self.header.serials.hosts.get_mut(&host.name) {
+            serial.is_newer = false;
+        }
         self.put_host(Host { incarnation: Incarnation(0), state: HostState::Lost, ..Host::clone(&host) });
         if self.firewall.open_ports_of(&host.name).is_some() {
             self.change_firewall(|firewall| firewall.open_ports.remove(&host.name));

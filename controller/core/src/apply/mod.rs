@@ -128,6 +128,12 @@ impl State {
             Command::TakeOverBackups(_) => self.take_over_backups(),
             Command::ConfirmRecoveryKit(_) => self.confirm_recovery_kit(),
             Command::NoteFence(command) => self.note_fence(command),
+            Command::RaiseSerial(command) => self.raise_serial(command),
+            Command::NoteNewerPlace(command) => self.note_newer_place(command),
+            Command::NoteCopy(command) => self.note_copy(command),
+            Command::NoteOlderFolders(command) => self.note_older_folders(command),
+            Command::KeepOlderVolumes(command) => self.keep_older_volumes(command),
+            Command::NoteLosses(command) => self.note_host_losses(command),
             Command::AskTargetCheck(_) => self.ask_target_check(),
             Command::NoteTargetCheck(command) => self.note_target_check(command),
             Command::PutLogDrain(command) => self.put_log_drain(command),
@@ -326,6 +332,7 @@ fn may_grow(command: &Command) -> Option<&AppName> {
 fn may_start_volume_task(command: &Command) -> Option<&AppName> {
     match command {
         Command::StartVolumeTask(command) => Some(&command.app),
+        Command::NoteOlderFolders(command) => Some(&command.app),
         Command::AdvanceWalArchive(command) => Some(&command.app),
         _ => None,
     }
@@ -375,6 +382,10 @@ fn needs_deduplication(command: &Command) -> bool {
             | Command::NoteLatestBackup(_)
             | Command::NoteTargetCheck(_)
             | Command::NoteFence(_)
+            | Command::RaiseSerial(_)
+            | Command::NoteNewerPlace(_)
+            | Command::NoteCopy(_)
+            | Command::NoteLosses(_)
             | Command::ChangePool(_)
             | Command::ReportMetric(_)
             | Command::ScaleByRules(_)

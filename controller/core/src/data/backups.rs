@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use pontoon_model::{AppName, BackupProgress, BackupsRow, Loss};
+use pontoon_model::{AppName, BackupProgress, BackupsRow, Loss, Place};
 
-use super::commands::{NoteBackup, NoteFence, NoteLatestBackup, NoteTargetCheck, SetBackups};
+use super::commands::{NoteBackup, NoteFence, NoteLatestBackup, NoteLosses, NoteTargetCheck, SetBackups};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -68,6 +68,9 @@ impl State {
         if self.is_rehearsal() {
             return Err(Rejected::conflict("this cluster is a rehearsal, which writes nothing to a backup target"));
         }
+        if let Some(row) = self.backups() {
+            self.check_not_older_than(&Place::Storage(row.target.url.clone()))?;
+        }
         match self.backups().is_some_and(|row| row.is_fenced) {
             true => Err(Rejected::conflict(
                 "a rescue has replaced this cluster, so it no longer writes to the backup target; see `pontoon status`",
@@ -99,6 +102,11 @@ impl State {
         row.check.files_at = files_at.or(row.check.files_at);
         row.check.findings = findings.clone();
         self.backups = Some(row.into());
+        self.note_losses(losses);
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn note_host_losses(&mut self, NoteLosses { losses }: &NoteLosses) -> Outcome {
         self.note_losses(losses);
         Ok(Reply::Done)
     }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::{
-    AppName, ArchivePosition, BackupTarget, ChunkHeader, HostName, Incarnation, Layout, Link, Location, Loss, MemberId,
-    MemberReport, Place, Repository, Secret, ServoId, StoredBackup, TargetFindings, Timestamp, Trouble, VolumeAction,
-    VolumeSnapshot, wire,
+    AppName, ArchivePosition, BackupTarget, ChunkHeader, HostName, Incarnation, LastCopy, Layout, Link, Location, Loss,
+    MemberId, MemberReport, Place, Repository, Secret, ServoId, StoredBackup, TargetFindings, Timestamp, Trouble,
+    VolumeAction, VolumeSnapshot, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -312,4 +312,53 @@ pub struct ConfirmRecoveryKit {}
 pub struct NoteFence {
     pub url: String,
     pub is_fenced: bool,
+}
+
+/// Takes the next serial for a place, in which the leader has just found no higher one than the state's.
+#[wire(kind = 264, level = 7)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RaiseSerial {
+    pub place: Place,
+}
+
+/// Records that a place has seen a newer state than this one.
+#[wire(kind = 265, level = 7)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteNewerPlace {
+    pub place: Place,
+}
+
+/// Records a copy, with the folders whose serial was raised for it.
+#[wire(kind = 266, level = 7)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteCopy {
+    pub app: AppName,
+    pub folders: Vec<String>,
+    pub copy: LastCopy,
+}
+
+/// Records that the volumes of an app, their replica or a member have a lower serial than they should.
+#[wire(kind = 267, level = 7)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteOlderFolders {
+    pub app: AppName,
+    pub folders: Vec<String>,
+    pub found: u64,
+    /// The serial of the replica, or 0. It is above what the state knows if that has gone back in time, too.
+    pub of_replica: u64,
+    pub may_have_changed: bool,
+}
+
+/// Lets an app go on with volumes that have gone back in time.
+#[wire(kind = 268, level = 7)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeepOlderVolumes {
+    pub app: AppName,
+}
+
+/// Records what a host lacks of snapshots, by app and number.
+#[wire(kind = 269, level = 7)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteLosses {
+    pub losses: BTreeMap<AppName, BTreeMap<u32, Option<Loss>>>,
 }

@@ -3,6 +3,8 @@
 mod backups;
 pub(crate) mod commands;
 mod links;
+pub mod older_state;
+pub mod older_volumes;
 pub mod postgres_replication;
 pub mod recovery;
 pub(crate) mod rescue;

@@ -39,9 +39,9 @@ use pontoon_model::operations::rescue::Rescue;
 use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupWriter, BackupsRow, Balancer, BalancerName, Build, BuildId,
     ChosenTiming, CloudflareRow, Controller, ControllerId, CopiesRow, Deployment, DeploymentId, Digest, DnsFailoverRow,
-    Host, HostName, JobsRow, LinksRow, LogDrainsRow, Maintenance, OperationId, PoolRow, Project, ProjectName, Release,
-    ReleaseNumber, ReplicationRow, RouteVersion, Servo, ServoId, TemplateSources, Timestamp, TokenId, UndoRow,
-    VolumesRow, WebhooksRow, wire,
+    Host, HostName, JobsRow, LinksRow, LogDrainsRow, Maintenance, OperationId, PlaceSerials, PoolRow, Project,
+    ProjectName, Release, ReleaseNumber, ReplicationRow, RouteVersion, Servo, ServoId, TemplateSources, Timestamp,
+    TokenId, UndoRow, VolumesRow, WebhooksRow, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -138,6 +138,8 @@ pub(crate) struct Header {
     pub deletions_made: u64,
     #[since(6)]
     pub maintenance: Maintenance,
+    #[since(7)]
+    pub serials: PlaceSerials,
 }
 
 impl Default for Header {
@@ -154,6 +156,7 @@ impl Default for Header {
             rescue: None,
             deletions_made: 0,
             maintenance: Maintenance::default(),
+            serials: PlaceSerials::default(),
         }
     }
 }

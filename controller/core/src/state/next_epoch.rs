@@ -84,6 +84,7 @@ impl State {
     fn become_new_writer(&mut self, now: Timestamp) {
         self.header.feature_level = self.header.feature_level.max(level::BACKUP_WRITERS);
         self.header.backup_writer = BackupWriter::restored(now);
+        self.header.serials = Default::default();
         if let Some(row) = &self.backups {
             let progress = BackupProgress { since: self.header.time, ..BackupProgress::default() };
             self.backups = Some(Arc::new(BackupsRow {

@@ -244,6 +244,15 @@ impl Cluster {
         }
     }
 
+    /// The server crashes, and its disk is as before its last `records`.
+    pub fn go_back(&mut self, host: &HostName, records: usize) {
+        self.crash(host);
+        for id in self.on(host) {
+            let wal = &mut self.disks.get_mut(&id).unwrap().wal;
+            wal.truncate(wal.len() - records);
+        }
+    }
+
     pub fn wipe(&mut self, host: &HostName) {
         self.crash(host);
         self.on(host).iter().for_each(|id| drop(self.disks.remove(id)));

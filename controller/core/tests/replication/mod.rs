@@ -1,6 +1,7 @@
 //! Replicated services, on simulated machines.
 
 mod machines;
+mod older_disks;
 mod simulation;
 mod two_members;
 

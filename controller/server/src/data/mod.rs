@@ -27,6 +27,7 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, copier: Copier) {
         sealing: api.cluster.sealing.clone(),
         store: api.store.clone(),
         fetcher: api.fetcher.clone(),
+        copier: copier.clone(),
         stopping: api.shutdown.clone(),
     };
     runner.add(LatestKeeper(maker.clone()));

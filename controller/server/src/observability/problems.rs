@@ -61,6 +61,7 @@ pub(crate) fn of_cluster(
     }
     problems.extend(network::all(state, &reports.controllers, &reports.network));
     problems.extend(crate::projects::network::problems(state));
+    problems.extend(volumes::older::problems::of_state(state));
     problems.extend(backup::problems::all(state, now));
     problems.extend(traffic::problems::all(state, now, acme_by_dns));
     problems.extend(log_drain::problems::all(state));

@@ -96,6 +96,7 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
         let this = ThisController {
             name: &api.name,
             clock_behind: api.cluster.feed.ahead(),
+            diverged: api.consensus.diverged(),
             timing_warning: api.consensus.timing().warning,
         };
         problems.extend(problems::of_cluster(state, reports, &this, now, api.acme_by_dns));

@@ -192,6 +192,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::ListSnapshotFiles => route(endpoint, volumes::files::list),
         Endpoint::ExportSnapshot => route(endpoint, volumes::files::export),
         Endpoint::ShowRepositories => route(endpoint, volumes::files::repositories),
+        Endpoint::KeepVolumes => route(endpoint, volumes::handlers::keep),
         Endpoint::PruneVolumes => route(endpoint, volumes::handlers::prune),
         Endpoint::ListLinks => route(endpoint, data::links::list),
         Endpoint::ChangeLinks => route(endpoint, data::links::change),

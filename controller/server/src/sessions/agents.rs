@@ -9,7 +9,7 @@ use pontoon_consensus::{Health, Leadership, Proposer, Reads, StateFeed};
 use pontoon_core::view::{self, internal_names};
 use pontoon_core::{KeyedCommand, State, command, level};
 use pontoon_kit::{CancellationToken, Peer, Role, next_tick, rpc};
-use pontoon_model::{BuildFacts, HostName, MachineRole, RuntimeKind, wire};
+use pontoon_model::{BuildFacts, HostName, MachineRole, Place, RuntimeKind, wire};
 use pontoon_proto::services::Agents;
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, AppList, BalancerSources, BlobPart, BlobRequest, BlobStored, LogChunk,
@@ -201,6 +201,7 @@ impl AgentsService {
                 () = async { while self.leads_with_full_disk() { next_tick(ROOM_POLL).await } } => {}
             }
         }
+        let takes_orders = !self.has_newer_orders(&hello).await?;
         // Read once: the feature level can rise while the registration is being committed.
         let cluster_level = self.feed.look(State::feature_level);
         let index = self.register(&hello, cluster_level).await?;
@@ -211,9 +212,9 @@ impl AgentsService {
             () = peering::keep_recorded(&self.feed, &self.proposer, members_reported, |state, reports| members::update(state, &hello, reports)) => Ok(()),
             ended = self.push_balancer_sources(index, session::level_of(&headers), outbox), if capabilities.sources => ended,
             () = peering::keep_recorded(&self.feed, &self.proposer, reported, update) => Ok(()),
-            ended = self.push_assignments(&hello, session::level_of(&headers), index, outbox) => ended,
+            ended = self.push_assignments(&hello, session::level_of(&headers), index, outbox), if takes_orders => ended,
             ended = push_trust(self.feed.trust(), trust_updates, outbox, AgentDirective::Trust), if capabilities.trust => ended,
-            ended = self.push_internal(&hello.host, index, outbox), if capabilities.privileged => ended,
+            ended = self.push_internal(&hello.host, index, outbox), if capabilities.privileged && takes_orders => ended,
             ended = self.push_controllers(outbox), if capabilities.controllers => ended,
             ended = runtimes::push(self.runtimes.clone(), outbox), if session::level_of(&headers) >= runtimes::LEVEL => ended,
             ended = self.register_after_upgrades(&hello, cluster_level) => ended,
@@ -226,6 +227,20 @@ impl AgentsService {
                 Err(Status::unavailable("this controller has no leader"))
             }
         }
+    }
+
+    /// Whether the host has seen a newer state than this one. It then keeps what it runs, until a person has chosen.
+    async fn has_newer_orders(&self, hello: &AgentHello) -> Result<bool, Status> {
+        let place = Place::Host(hello.host.clone());
+        let is_older = |state: &State| {
+            let host = state.host(&hello.host).filter(|host| !host.is_shut_out());
+            state.feature_level() >= level::SERIALS && host.is_some_and(|host| host.generation < hello.generation)
+        };
+        if self.feed.look(is_older) && is_older(&*self.newest_state().await?) {
+            let noted = self.proposer.propose(command::NoteNewerPlace { place }.into()).await;
+            return noted.map(|_| true).map_err(|error| Status::unavailable(error.to_string()));
+        }
+        Ok(self.feed.look(|state| state.serial_of(&place).is_newer))
     }
 
     /// That lasts only if no other controller can lead, as on a single server.

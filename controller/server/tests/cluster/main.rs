@@ -7,6 +7,7 @@ mod fake_balancer;
 mod machine;
 mod members;
 mod nodes;
+mod older_state;
 mod requests;
 mod rpc_matrix;
 mod sealing;

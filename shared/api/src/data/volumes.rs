@@ -46,6 +46,9 @@ pub struct AppData {
     /// The times that a PostgreSQL service can be restored to, for each of its base backups.
     #[serde(default)]
     pub restorable: Vec<RestorableRange>,
+    /// Whether the volumes are older than one of their copies, as after a return to a disk image.
+    #[serde(default)]
+    pub went_back: bool,
     /// Why its WAL cannot be archived.
     #[serde(default)]
     pub archive_error: Option<String>,

@@ -405,6 +405,9 @@ generate::endpoints! {
         /// Cancels the current task, and leaves the volumes as they were.
         CancelVolumeTask: DELETE "/v1/apps/{app}/data/task", OwnApp,
             cancel_volume_task(app: &AppName) => Changed;
+        /// Goes on with volumes that have gone back in time. Their newer replica is set aside.
+        KeepVolumes: POST "/v1/apps/{app}/data/keep", OwnApp,
+            keep_volumes(app: &AppName) => Changed;
         /// Deletes the files that were set aside.
         PruneVolumes: POST "/v1/apps/{app}/data/prune", AdminApp,
             prune_volumes(app: &AppName), body volumes::Prune => Changed;

@@ -6,6 +6,7 @@ pub mod database_variables;
 pub mod dump;
 pub mod replica;
 pub mod replication;
+pub mod serial;
 pub mod service;
 pub mod snapshot;
 pub mod transfer;

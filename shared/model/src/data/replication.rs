@@ -67,7 +67,8 @@ pub enum Protection {
     Suspended { since: u64 },
     /// It is told to wait for a standby again, but may still have commits that none has.
     Resuming { since: u64 },
-    /// This state is from a backup, after which any member may have committed alone. An election needs them all.
+    /// This state is from a backup, after which any member may have committed alone; or a member has gone back in time.
+    /// An election needs them all.
     Unknown,
 }
 

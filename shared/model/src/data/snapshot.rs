@@ -1,6 +1,6 @@
 //! Copies of an app's volumes, and the tasks that make them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppName, Architecture, BaseBackup, BaseReason, Digest, HostName, RecoveryTarget, Replica, Secret, ServoId,
-    Takeover, Timestamp, WalArchive, WalStart, wire,
+    AppName, Architecture, BaseBackup, BaseReason, Digest, HostName, LastCopy, OlderVolumes, RecoveryTarget, Replica,
+    Secret, ServoId, Takeover, Timestamp, WalArchive, WalStart, wire,
 };
 
 /// `[snapshots]`
@@ -46,6 +46,16 @@ pub enum Place {
     Host(HostName),
     /// In the backup target with this URL.
     Storage(String),
+}
+
+impl Place {
+    /// For a sentence.
+    pub fn describe(&self) -> String {
+        match self {
+            Self::Host(host) => format!("host {host}"),
+            Self::Storage(_) => "the backup target".to_owned(),
+        }
+    }
 }
 
 impl fmt::Display for Place {
@@ -109,7 +119,7 @@ pub struct VolumeSnapshot {
     /// Set if it is incremental: how many bytes it has added to the restic repository at `location`.
     #[since(5)]
     pub added: Option<u64>,
-    /// What the last check did not find in the backup target.
+    /// What the last check did not find in the backup target, or on a host.
     #[since(6)]
     pub loss: Option<Loss>,
     /// Set if it has PostgreSQL's files, some of whose indexes only work on the architecture that wrote them.
@@ -205,7 +215,7 @@ impl VolumeSnapshot {
     /// What it is, for people.
     pub fn describe(&self) -> String {
         if self.is_missing() {
-            return "missing from the backup target".to_owned();
+            return format!("missing from {}", self.location.place.describe());
         }
         let format = if self.base.is_some() { "base backup" } else { "dump" };
         match (&self.dump_of, &self.unverified) {
@@ -229,6 +239,9 @@ pub struct Leftover {
     /// Set after a failover: these files have the writes from this time on, which the app has lost.
     #[since(5)]
     pub has_writes_after: Option<Timestamp>,
+    /// Set if these files had gone back in time: the app continued on its copy of this time instead.
+    #[since(7)]
+    pub replaced_by_copy_of: Option<Timestamp>,
 }
 
 /// What a task does with the volumes of an app.
@@ -386,6 +399,11 @@ pub struct Copies {
     pub has_no_project: bool,
     #[since(6)]
     pub retention: Option<Retention>,
+    /// For each folder of the volumes, their replica and the members.
+    #[since(7)]
+    pub last_copies: BTreeMap<String, LastCopy>,
+    #[since(7)]
+    pub older: Option<OlderVolumes>,
 }
 
 /// How many snapshots are kept, and for how long. Lower numbers take effect only after the time for which the trash keeps things.
@@ -423,6 +441,15 @@ impl Copies {
 
     pub fn repository(&self, location: &Location) -> Option<&Repository> {
         self.repositories.iter().find(|repository| repository.location == *location)
+    }
+
+    /// Where a snapshot is, and the WAL that continues it.
+    pub fn places_of<'a>(&'a self, snapshot: &'a VolumeSnapshot) -> impl Iterator<Item = &'a Place> {
+        let of_wal = snapshot.wal().into_iter().flat_map(|start| {
+            let all = self.archive.history(start.history).into_iter().flat_map(|history| &history.series);
+            all.filter(move |series| series.end > start.chunk).map(|series| &series.place)
+        });
+        std::iter::once(&snapshot.location.place).chain(of_wal)
     }
 
     /// The failures of tasks like `action` since the last one that succeeded, newest first.

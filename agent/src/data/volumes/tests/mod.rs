@@ -2,6 +2,7 @@
 
 mod archives;
 mod capture;
+mod serials;
 mod snapshots;
 mod updates;
 

@@ -58,8 +58,7 @@ impl Receiver {
 
     /// The highest one, if there are several.
     fn id_after(&self, prefix: &str) -> io::Result<Option<u64>> {
-        let names = fs::read_dir(&self.folder)?.map(|found| Ok(found?.file_name())).collect::<io::Result<Vec<_>>>()?;
-        Ok(names.iter().filter_map(|name| name.to_str()?.strip_prefix(prefix)?.parse().ok()).max())
+        folder::number_after(&self.folder, prefix)
     }
 
     /// Finishes an update that was interrupted.

@@ -60,7 +60,7 @@ pub(super) async fn fail_over(session: &Session, FailoverArgs { force, app, yes 
     {
         Some(VolumeAction::UseReplica { synced_at: Some(at), .. }) => {
             format!(
-                "Writes after {} may be missing; {old} keeps its newer files until `pontoon volume prune --app {app}`",
+                "Writes after {} may be missing; {old} keeps its files until `pontoon volume prune --app {app}`",
                 utc(*at)
             )
         }

@@ -241,6 +241,37 @@ impl State {
         }
     }
 
+    /// Whether a standby has every commit that the primary has acknowledged.
+    pub(crate) fn has_every_commit_twice(&self, app: &AppName) -> bool {
+        let Some(row) = self.replicated(app) else { return false };
+        !matches!(row.term.stage, Stage::Single | Stage::Securing) && !row.term.protection.has_single_copy()
+    }
+
+    /// For a primary that has gone back in time: an election with all members finds the newest.
+    pub(crate) fn doubt_primary(&mut self, app: &AppName) {
+        let Some(row) = self.replicated(app).cloned() else { return };
+        let why = "the primary went back in time".to_owned();
+        self.change_replication(app, row.version, &ReplicationChange::Depose { why });
+        self.set_protection(app, Protection::Unknown);
+    }
+
+    /// For a standby that has gone back in time. No election counts on it until the commits are in two members again.
+    pub(crate) fn doubt_standby(&mut self, app: &AppName) {
+        if !self.has_every_commit_twice(app) {
+            return;
+        }
+        let goes_on_alone = self.replicated(app).is_some_and(|row| row.may_commit_alone());
+        let suspended = Protection::Suspended { since: self.header.index };
+        self.set_protection(app, if goes_on_alone { suspended } else { Protection::Unknown });
+    }
+
+    fn set_protection(&mut self, app: &AppName, protection: Protection) {
+        let Some(row) = self.replicated(app).cloned() else { return };
+        row.members.values().for_each(|member| self.touch_assignment(&member.host));
+        let term = Term { protection, revision: row.term.revision + 1, ..row.term };
+        self.put_replication(ReplicationRow { term, ..ReplicationRow::clone(&row) });
+    }
+
     fn begin_replication(&self, row: &mut ReplicationRow) -> Option<()> {
         let app = row.app.clone();
         self.app(&app)

@@ -66,7 +66,7 @@ impl State {
         Ok(Reply::Done)
     }
 
-    fn discard_replica(&mut self, app: &AppName, why: &str, delete_at: Option<Timestamp>) {
+    pub(crate) fn discard_replica(&mut self, app: &AppName, why: &str, delete_at: Option<Timestamp>) {
         let Some(replica) = self.copies_of(app).and_then(|copies| copies.replica.clone()) else { return };
         for folder in replica.folders(app).into_values() {
             self.add_leftover(app, Location::on(&replica.host, folder), why, delete_at);

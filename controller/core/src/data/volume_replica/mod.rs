@@ -85,7 +85,8 @@ pub fn next_step(state: &State, app: &AppName, now: Timestamp) -> Option<Replica
     let is_up = row.is_some_and(|row| state.host_is(&row.host, HostState::Up));
     let other_host =
         || row.filter(|row| is_up && volumes::has_updates(state, &row.host)).and_then(|row| new_host(state, row).ok());
-    if state.volume_task(app).is_some_and(|task| task.action != VolumeAction::Snapshot) {
+    let is_busy = state.volume_task(app).is_some_and(|task| task.action != VolumeAction::Snapshot);
+    if is_busy || state.older_volumes(app).is_some() {
         return None;
     }
     let Some(replica) = state.copies_of(app).and_then(|copies| copies.replica.as_ref()) else {
@@ -111,7 +112,8 @@ pub fn due<'a>(state: &'a State, app: &AppName, now: Timestamp) -> Option<&'a Re
     let (replica, row) = current(state, app).zip(state.volumes_of(app))?;
     let is_due = replica.synced_at.is_none_or(|at| now.since(at) >= replica.interval());
     let are_up = [&replica.host, &row.host].into_iter().all(|host| state.host_is(host, HostState::Up));
-    (is_due && are_up && row.volumes.values().any(|volume| volume.has_files)).then_some(replica)
+    let has_files = row.volumes.values().any(|volume| volume.has_files);
+    (is_due && are_up && has_files && state.older_volumes(app).is_none()).then_some(replica)
 }
 
 /// The replica that the app can continue on, or why there is none.

@@ -126,8 +126,14 @@ impl State {
     }
 
     pub(crate) fn add_leftover(&mut self, app: &AppName, location: Location, why: &str, delete_at: Option<Timestamp>) {
-        let leftover =
-            Leftover { location, since: self.header.time, why: why.to_owned(), delete_at, has_writes_after: None };
+        let leftover = Leftover {
+            location,
+            since: self.header.time,
+            why: why.to_owned(),
+            delete_at,
+            has_writes_after: None,
+            replaced_by_copy_of: None,
+        };
         self.change_copies(app, |copies| copies.leftovers.push(leftover));
     }
 

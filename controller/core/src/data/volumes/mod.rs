@@ -189,7 +189,7 @@ pub fn disposal(state: &State, Location { place, path }: &Location) -> Disposal 
     match place {
         Place::Host(name) => match state.host(name).filter(|host| !host.is_shut_out()) {
             None => Disposal::Forget,
-            Some(host) if host.state == HostState::Up => Disposal::Delete,
+            Some(host) if host.state == HostState::Up && !state.serial_of(place).is_newer => Disposal::Delete,
             Some(_) => Disposal::Wait,
         },
         Place::Storage(url) if state.backups().is_none_or(|row| row.target.url != *url) => Disposal::Forget,

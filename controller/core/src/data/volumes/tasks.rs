@@ -11,7 +11,7 @@ use pontoon_model::{
 
 use crate::apps::lifecycle::nothing_live;
 use crate::data::commands::{AdvanceVolumeTask, BeginImport, StartVolumeTask, TaskStep};
-use crate::data::{recovery, volume_replica, volumes, wal_archive};
+use crate::data::{older_volumes, recovery, volume_replica, volumes, wal_archive};
 use crate::level::{CAREFUL_FAILOVER, LOSSLESS_FAILOVER};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::placement::{self, RunsOn, Want};
@@ -72,6 +72,9 @@ impl State {
 
     /// The action with its host filled in, or why it is not possible now.
     pub fn checked_action(&self, app: &AppName, action: &VolumeAction) -> Result<VolumeAction, Rejected> {
+        if older_volumes::builds_on_volumes(action) {
+            self.check_volumes_not_older(app)?;
+        }
         match action {
             VolumeAction::Snapshot => {
                 self.check_target_is_open()?;
@@ -157,6 +160,7 @@ impl State {
 
     pub(crate) fn begin_import(&mut self, BeginImport { app, volume }: &BeginImport) -> Outcome {
         self.check_no_task(app)?;
+        self.check_volumes_not_older(app)?;
         self.check_disk_quota(app)?;
         let host = self.readable_volumes(app)?.host.clone();
         let refusal = if !self.mounts_volume(app, volume) {
@@ -241,8 +245,9 @@ impl State {
         })?;
         if snapshot.is_missing() {
             return Err(Rejected::conflict(format!(
-                "snapshot {number} of {source} is missing from the backup target; choose another, or run `pontoon backup check` if its \
-                 files are back"
+                "snapshot {number} of {source} is missing from {}; choose another. `pontoon status` says what to do \
+                 if its files are back",
+                snapshot.location.place.describe()
             )));
         }
         if source != app {
@@ -317,7 +322,7 @@ impl State {
         });
     }
 
-    fn halt(&mut self, app: &AppName) {
+    pub(crate) fn halt(&mut self, app: &AppName) {
         self.change_task(app, |task| task.halted = true);
         let fails_over =
             self.volume_task(app).is_some_and(|task| matches!(task.action, VolumeAction::UseReplica { .. }));
@@ -371,6 +376,9 @@ impl State {
                 self.begin_new_history(app);
                 (to, format!("snapshot {snapshot} replaced it"), None)
             }
+            (VolumeAction::UseReplica { .. }, Some(replica), _) if replica.synced_at.is_none() => {
+                return Err(Rejected::conflict(format!("the replica on {} has gone back in time", replica.host)));
+            }
             (VolumeAction::UseReplica { synced_at, .. }, Some(replica), _) if replica.of.keys().eq(names) => {
                 generation = replica.generation;
                 self.change_copies(app, |copies| copies.replica = None);
@@ -404,8 +412,16 @@ impl State {
         // The copies of the others are deleted with the attempt.
         let names = if moves || task.only.is_empty() { names } else { &(names & &task.only) };
         let known = self.copies_of(app).map_or(0, |copies| copies.leftovers.len());
+        let were_older = self.older_volumes(app).is_some();
         self.set_aside(app, |name| moves || names.contains(name), &why, delete_at);
-        if let VolumeAction::UseReplica { synced_at, .. } = task.action {
+        if were_older {
+            let time = older_volumes::time_of_copy(self, app, &task.action);
+            self.change_copies(app, |copies| {
+                for old in &mut copies.leftovers[known..] {
+                    (old.why, old.replaced_by_copy_of) = ("it had gone back in time".to_owned(), time);
+                }
+            });
+        } else if let VolumeAction::UseReplica { synced_at, .. } = task.action {
             self.change_copies(app, |copies| {
                 copies.leftovers[known..].iter_mut().for_each(|old| old.has_writes_after = synced_at)
             });

@@ -31,6 +31,7 @@ pub fn is_wanted(state: &State, app: &AppName) -> bool {
         && state.primary_of(app).is_none()
         && volumes::schedule(state, app).every_secs > 0
         && state.is_target_open()
+        && state.older_volumes(app).is_none()
 }
 
 /// Whether the open history needs a base backup now. After failures it backs off, from 20 s to 43 minutes.

@@ -13,6 +13,7 @@ pub(super) fn routes() -> Routes {
         ("/apps/{app}/data/move", post(move_to)),
         ("/apps/{app}/data/failover", post(use_replica)),
         ("/apps/{app}/data/cancel", post(cancel)),
+        ("/apps/{app}/data/keep", post(keep)),
         ("/apps/{app}/data/remove", post(remove)),
         ("/apps/{app}/data/prune", post(prune)),
     ]
@@ -76,11 +77,20 @@ pub(super) fn draw(data: &AppData, hosts: &[Host], is_database: bool, is_lost: b
     // For a lost host, it is at the top of the page.
     let failover = (!is_lost).then(|| failover_form(data, hosts)).flatten().unwrap_or_default();
     html! {
+        @if data.went_back && data.task.is_none() { (went_back(app)) }
         @if !is_database || !data.volumes.is_empty() {
             (card("Volumes").action(moving).show(html! { (list) @if let Some(copy) = &data.replica { (replica(copy, &failover)) } }))
         }
         @if !data.leftovers.is_empty() { (leftovers(data)) }
     }
+}
+
+fn went_back(app: &AppName) -> Markup {
+    let keep = action(Endpoint::KeepVolumes, app, "keep", "Keep the older files")
+        .ask("The app goes on without its later writes. A replica is set aside, and snapshots expire as usual.");
+    card("The volumes have gone back in time").action(keep).show(html! {
+        p { "No copies are made until you choose. For the newer data, fail over or restore the newest backup." }
+    })
 }
 
 /// Not everybody may list the hosts.
@@ -93,6 +103,7 @@ pub(super) fn failover_form(data: &AppData, hosts: &[Host]) -> Option<Markup> {
     let replica = data.replica.as_ref().filter(|one| one.host.as_ref().is_some_and(|host| may_be_up(hosts, host)))?;
     let synced = text::utc(replica.synced_at?.0);
     let effect = match replica.source_up {
+        true if data.went_back => format!("The app continues on its files of {synced} UTC. The others are set aside."),
         true => "The app restarts there, and loses no write.".to_owned(),
         false => format!(
             "The app loses what it wrote after {synced} UTC. Make sure that the host of the volumes is off, or both may write."
@@ -100,7 +111,7 @@ pub(super) fn failover_form(data: &AppData, hosts: &[Host]) -> Option<Markup> {
     };
     Some(
         action(Endpoint::StartVolumeTask, &data.app, "failover", "Fail over")
-            .hidden("forced", !replica.source_up)
+            .hidden("forced", !replica.source_up || data.went_back)
             .ask(effect),
     )
 }
@@ -149,6 +160,11 @@ async fn use_replica(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> 
 async fn cancel(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     form.send(call::cancel_volume_task(&app)).await?;
     done(Tab::Data.of(&app), "Cancelled the task")
+}
+
+async fn keep(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    form.send(call::keep_volumes(&app)).await?;
+    done(Tab::Data.of(&app), "Kept the older files")
 }
 
 async fn remove(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

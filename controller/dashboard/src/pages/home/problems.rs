@@ -36,6 +36,7 @@ fn remedy(problem: &Problem) -> Markup {
         | ControllerLagging
         | ControllerClockBehind
         | ControllerTiming
+        | ControllerDiverged
         | ControllerNotVoting => ui::offer(Endpoint::ListControllers, "/hosts#controllers", "Open the controllers"),
         SiteRelaysQuorum | ServosUnreachable | PlainBetweenSites => {
             ui::offer(Endpoint::ShowNetwork, "/network", "Check the network")
@@ -54,8 +55,8 @@ fn remedy(problem: &Problem) -> Markup {
         ImageUpdateFailed => of_app(Tab::Deploy, "Check the image"),
         JobFailed | JobMissed => of_app(Tab::Jobs, "Open the jobs"),
         GitSyncFailing | GitDeployFailed => of_app(Tab::Deploy, "Check the repository"),
-        VolumeHostLost => of_app(Tab::Data, "Recover"),
-        VolumeFull | VolumeBlocksDrain | ReplicaBehind | ReplicaUnusable | WritesLost => {
+        VolumeHostLost | VolumeWentBack => of_app(Tab::Data, "Recover"),
+        VolumeFull | VolumeBlocksDrain | ReplicaBehind | ReplicaUnusable | WritesLost | OlderVolumeReplaced => {
             of_app(Tab::Data, "Open the volumes")
         }
         SnapshotFailed | SnapshotDamaged | SnapshotMissing | TestRestoreFailed | DumpFailed | WalArchiveFailing
@@ -65,7 +66,9 @@ fn remedy(problem: &Problem) -> Markup {
         }
         BackupOverdue | NoRemoteSnapshot => ui::offer(Endpoint::SetBackups, "/backups", "Set up backups"),
         BackupTargetUnusable | BackupSecondWriter | BackupMissing | BackupsNotTakenOver | RecoveryKitNotSaved
-        | ClusterReplaced | ClusterIsRehearsal => ui::offer(Endpoint::ShowBackups, "/backups", "Open the backups"),
+        | ClusterReplaced | ClusterWentBack | ClusterIsRehearsal => {
+            ui::offer(Endpoint::ShowBackups, "/backups", "Open the backups")
+        }
         CertificateExpiring => ui::offer(Endpoint::RetryOrders, "/https", "Renew it"),
         LogDrainFailing => ui::offer(Endpoint::ListLogDrains, "/log-drains", "Check the drain"),
         WebhookFailing => ui::offer(Endpoint::ListWebhooks, "/alerts", "Check the alert"),

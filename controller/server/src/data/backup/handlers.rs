@@ -30,7 +30,8 @@ pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<Option<Backups>> {
     let to_response = |row: &std::sync::Arc<BackupsRow>| {
         let BackupsRow { target, progress, latest_error, check, kit_saved_at, .. } = BackupsRow::clone(row);
         let of_apps = state.copies().filter_map(|row| snapshot_missing(&state, &row.app));
-        let findings = problems::of_check(&state, row).into_iter().chain(of_apps);
+        let went_back = crate::data::volumes::older::problems::of_state(&state);
+        let findings = went_back.into_iter().chain(problems::of_check(&state, row)).chain(of_apps);
         Backups {
             url: target.url,
             endpoint: target.endpoint,

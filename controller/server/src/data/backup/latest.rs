@@ -83,8 +83,9 @@ impl LeaderTask for LatestKeeper {
             let row = state.backups().filter(|row| row.progress.last.is_some() && state.is_target_open());
             let Some(row) = row.filter(|_| stored != Some(state.index()) && Instant::now() >= due) else { continue };
             due = Instant::now() + INTERVAL - CHECK_EVERY;
-            let error = term.uninterrupted(self.store(&state, row)).await.err().map(|error| error.to_string());
-            (stored, failures) = if error.is_none() { (Some(state.index()), 0) } else { (None, failures + 1) };
+            let result = term.uninterrupted(self.store(&state, row)).await;
+            (stored, failures) = result.as_ref().map_or((None, failures + 1), |index| (Some(*index), 0));
+            let error = result.err().map(|error| error.to_string());
             if let Some(error) = &error {
                 tracing::warn!(%error, "the latest state was not stored in the backup target; trying again");
             }
@@ -98,28 +99,31 @@ impl LeaderTask for LatestKeeper {
 }
 
 impl LatestKeeper {
-    /// What is there stays until its replacement has been read back.
-    async fn store(&self, state: &Arc<State>, row: &BackupsRow) -> Result<(), TargetError> {
-        let (maker, at) = (&self.0, self.0.feed.now());
+    /// What is there stays until its replacement has been read back. Returns the index of the state that it stored.
+    async fn store(&self, before: &State, row: &BackupsRow) -> Result<u64, TargetError> {
+        let maker = &self.0;
         let (target, passphrase) = Target::with_passphrase(&row.target, &maker.sealing)?;
+        let cluster = before.trust().founding().map_or("", |founding| &founding.cluster);
+        let latest = folder(&target.place_of(&before.backup_writer().folder), cluster);
+        // What was there before the claim is older, whatever the time in its name says.
+        let earlier = latest.list(None).await?;
+        maker.claim_target(row).await?;
+        let (state, at) = (maker.feed.snapshot(), maker.feed.now());
         let source =
             Source::new(state.clone(), &maker.sealing, None, PATIENCE).map_err(|error| TargetError::local(&error))?;
-        let latest = folder(&target.place_of(&state.backup_writer().folder), &source.cluster);
         let bundles = Arc::new(Bundles::list(&latest, passphrase.clone()).await?);
         let wanted = if row.target.bundles { state.kept_blobs() } else { BTreeSet::new() };
         for digest in wanted.difference(&bundles.stored) {
             self.store_bundle(&bundles, *digest).await?;
         }
         let stored = maker.store(&latest, source, at, passphrase).await?;
-        for earlier in
-            latest.list(None).await?.iter().filter(|backup| backup.at < stored.at && backup.name != stored.name)
-        {
-            latest.remove(&earlier.name).await?;
+        for backup in earlier.iter().filter(|backup| backup.name != stored.name) {
+            latest.remove(&backup.name).await?;
         }
         for digest in bundles.stored.difference(&wanted) {
             bundles.folder.remove(&digest.to_string()).await?;
         }
-        Ok(())
+        Ok(state.index())
     }
 
     async fn store_bundle(&self, bundles: &Arc<Bundles>, digest: Digest) -> Result<(), TargetError> {

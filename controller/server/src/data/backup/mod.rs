@@ -12,6 +12,7 @@ pub(crate) mod problems;
 mod repository;
 pub mod rescue;
 mod restore;
+mod serial;
 mod sftp;
 mod target;
 mod target_error;

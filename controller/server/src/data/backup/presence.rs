@@ -2,6 +2,7 @@
 
 use pontoon_core::command::NoteFence;
 use pontoon_core::{State, level};
+use pontoon_model::Place;
 use tokio::time::{sleep, timeout};
 
 use super::task::BackupMaker;
@@ -38,6 +39,8 @@ impl Presence {
             let note = NoteFence { url: row.target.url.clone(), is_fenced };
             self.0.proposer.propose(note.into()).await.map_err(|error| TargetError::local(&error))?;
         } else if state.is_target_open() {
+            let place = Place::Storage(row.target.url.clone());
+            self.0.copier.check_place(&place).await.map_err(|error| TargetError::local(&error))?;
             target.mark(cluster, own, self.0.feed.now()).await?;
         }
         Ok(())

@@ -19,6 +19,10 @@ pub(crate) fn all(state: &State, now: Timestamp) -> Vec<Problem> {
     if row.is_fenced {
         return vec![replaced(state, row)];
     }
+    // It has a problem of its own, which explains all others.
+    if !state.is_target_open() {
+        return Vec::new();
+    }
     let overdue = overdue_backup(row, now).or_else(|| stale_latest(row));
     let mut problems = of_check(state, row);
     problems.extend(overdue.into_iter().chain(not_taken_over(state, row)).chain(kit_not_saved(state, row)));

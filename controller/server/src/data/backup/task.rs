@@ -6,10 +6,11 @@ use pontoon_backup::seal::SecretString;
 use pontoon_consensus::{ProposeError, Proposer, StateFeed};
 use pontoon_core::command::NoteBackup;
 use pontoon_kit::{CancellationToken, next_tick};
-use pontoon_model::{BackupsRow, StoredBackup, Timestamp, Trouble};
+use pontoon_model::{BackupsRow, Place, StoredBackup, Timestamp, Trouble};
 
 use super::{Source, Target, TargetError, stream, superfluous};
 use crate::blobs::{BlobStore, Fetcher};
+use crate::data::volumes::Copier;
 use crate::leader::{LeaderTask, Term};
 use crate::sealing::SealingKeys;
 
@@ -24,6 +25,7 @@ pub(crate) struct BackupMaker {
     pub(crate) sealing: SealingKeys,
     pub(crate) store: BlobStore,
     pub(crate) fetcher: Fetcher,
+    pub(crate) copier: Copier,
     pub(crate) stopping: CancellationToken,
 }
 
@@ -77,6 +79,7 @@ impl BackupMaker {
 
     async fn make(&self, row: &BackupsRow) -> Result<StoredBackup, TargetError> {
         let (target, passphrase) = Target::with_passphrase(&row.target, &self.sealing)?;
+        self.claim_target(row).await?;
         let (state, at) = (self.feed.snapshot(), self.feed.now());
         let target = target.place_of(&state.backup_writer().folder);
         let bundles = row.target.bundles.then(|| (self.store.clone(), self.fetcher.clone()));
@@ -88,6 +91,12 @@ impl BackupMaker {
             tracing::warn!(%error, "old backups of the cluster were not removed; trying again after the next one");
         }
         Ok(stored)
+    }
+
+    /// See [`Copier::claim_place`].
+    pub(super) async fn claim_target(&self, row: &BackupsRow) -> Result<(), TargetError> {
+        let claimed = self.copier.claim_place(&Place::Storage(row.target.url.clone())).await;
+        claimed.map_err(|error| TargetError::local(&error))
     }
 
     /// Stores a backup, and reads it back.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pontoon_core::command::NoteTargetCheck;
 use pontoon_core::{State, level};
 use pontoon_kit::next_tick;
-use pontoon_model::{BackupsRow, TargetFindings};
+use pontoon_model::{BackupsRow, Place, TargetFindings};
 use tokio::time::{Instant, timeout};
 
 use super::task::CHECK_EVERY;
@@ -83,6 +83,7 @@ impl TargetWatcher {
             }
             return Ok(());
         }
+        copier.check_place(&Place::Storage(url.clone())).await.map_err(|error| TargetError::local(&error))?;
         target.mark(cluster, own, now).await?;
         note.findings.unshared = probe::ask(copier.own, &copier.peers.others(), url, &access).await?;
 

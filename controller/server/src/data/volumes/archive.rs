@@ -10,10 +10,13 @@ use std::time::Duration;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use pontoon_core::State;
 use pontoon_core::command::{AdvanceWalArchive, ArchiveStep};
+use pontoon_core::data::older_volumes::Holder;
 use pontoon_core::data::volumes::{Disposal, disposal};
 use pontoon_core::data::wal_archive;
 use pontoon_kit::next_tick;
-use pontoon_model::{AppName, ArchivePosition, ChunkHeader, ChunkSeries, Place, Servo, Timestamp, WalHistory};
+use pontoon_model::{
+    AppName, ArchivePosition, ChunkHeader, ChunkSeries, CopyKind, LastCopy, Place, Servo, Timestamp, WalHistory,
+};
 use pontoon_proto::Transfer;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -176,7 +179,12 @@ impl Copier {
         let step = match open.filter(|_| continues) {
             None => ArchiveStep::Begin { server: server.id, after: open.map(|open| open.id), position: to },
             Some(open) if open.end != to => return self.store_chunk(server, open, own, at, to).await,
-            Some(open) if is_failing || at.since(open.until) >= max_lag => ArchiveStep::Idle { history: open.id, at },
+            Some(open) if is_failing || at.since(open.until) >= max_lag => {
+                // A state that has gone back in time with the server would take the time between for idle.
+                let row = state.volumes_of(app).ok_or_else(|| io::Error::other("the volumes are gone"))?;
+                self.check_place(&wal_archive::chunk_place(&state, row)).await?;
+                ArchiveStep::Idle { history: open.id, at }
+            }
             Some(_) => return Ok(()),
         };
         self.advance(app, step).await.map(drop)
@@ -193,6 +201,12 @@ impl Copier {
         let (app, state, number) = (&server.app, self.feed.snapshot(), history.next_chunk);
         let row = state.volumes_of(app).ok_or_else(|| io::Error::other("the volumes are gone"))?;
         let place = wal_archive::chunk_place(&state, row);
+        match place {
+            // The next backup of the latest state claims it, and only that makes this chunk known there.
+            Place::Storage(_) => self.check_place(&place).await?,
+            Place::Host(_) => self.claim_place(&place).await?,
+        }
+        let mut raised = self.raise_source(&Holder::source(row)).await?;
         let series = match history.series.last().filter(|last| Some(last.id) == *own && last.place == place) {
             Some(last) => last.clone(),
             None => {
@@ -211,6 +225,8 @@ impl Copier {
         let command = format!("bash backup.sh chunk {} {}", arguments(chunk.from), arguments(to));
         let content = self.tunnels.open(&server.host, Transfer::Dump { servo: server.id, command }).await?.into_bytes();
         self.store(&location, chunks::with_header(&chunk, content)?, 0).await?;
+        self.pass_on_to_standbys(Holder::standbys(&state, row), &mut raised).await;
+        self.note_copy(app, raised.folders, LastCopy::at(raised.serial, CopyKind::Wal { history: history.id })).await?;
         // A proposal that seems to fail may still be applied, so its chunk must never be written again.
         *own = None;
         self.advance(app, ArchiveStep::Append { series: series.id, chunk }).await?;
@@ -229,6 +245,7 @@ impl Copier {
             Disposal::Wait => return Ok(()),
             Disposal::Forget => chunks.end,
             Disposal::Delete => {
+                self.check_place(&series.place).await?;
                 let batch = chunks.start..chunks.end.min(chunks.start + DELETE_BATCH);
                 let delete = |number| async move { self.delete(&chunks::location(state, app, series, number)).await };
                 stream::iter(batch.clone()).map(Ok).try_for_each_concurrent(DELETED_AT_ONCE, delete).await?;

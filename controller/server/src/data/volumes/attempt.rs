@@ -5,12 +5,13 @@ use std::io;
 use std::time::Duration;
 
 use pontoon_core::command::{AdvanceVolumeTask, TaskStep};
+use pontoon_core::data::older_volumes::Holder;
 use pontoon_core::data::{volumes, wal_archive};
 use pontoon_core::{Reply, State};
 use pontoon_kit::clock;
 use pontoon_model::{
-    AppName, HostName, HostState, Location, Place, RecoveryTarget, ServoStatus, Timestamp, VolumeAction,
-    VolumeSnapshot, VolumesRow,
+    AppName, CopyKind, HostName, HostState, LastCopy, Location, Place, RecoveryTarget, ServoStatus, Timestamp,
+    VolumeAction, VolumeSnapshot, VolumesRow,
 };
 use pontoon_proto::Transfer;
 use pontoon_proto::volumes::RepositoryJob;
@@ -38,7 +39,7 @@ impl Attempt<'_> {
         let state = self.copier.feed.snapshot();
         let row = || state.volumes_of(self.app).ok_or_else(|| io::Error::other("the volumes are gone"));
         let last = match action {
-            VolumeAction::Snapshot | VolumeAction::Destroy => self.snapshot(&state, row()?).await?,
+            VolumeAction::Snapshot | VolumeAction::Destroy => return self.take_snapshot(&state, row()?).await,
             VolumeAction::Move { to: Some(to) } => self.move_to(&state, row()?, to).await?,
             VolumeAction::UseReplica { how, .. } => self.use_replica(&state, row()?, *how).await?,
             VolumeAction::Import { volume, .. } => {
@@ -57,6 +58,20 @@ impl Attempt<'_> {
 
     pub(super) async fn step(&self, step: TaskStep) -> io::Result<(Reply, u64)> {
         self.copier.commit(AdvanceVolumeTask { app: self.app.clone(), attempt: self.number, step }).await
+    }
+
+    async fn take_snapshot(&self, state: &State, row: &VolumesRow) -> io::Result<()> {
+        let raised = self.copier.raise_source(&Holder::source(row)).await?;
+        self.copier.claim_place(&volumes::snapshot_place(state, row)).await?;
+        let stored = self.snapshot(state, row).await?;
+        let stored = AdvanceVolumeTask { app: self.app.clone(), attempt: self.number, step: stored };
+        let (copier, app) = (self.copier.clone(), self.app.clone());
+        // The end of the task drops this attempt.
+        let recording = pontoon_kit::spawn(async move {
+            copier.commit(stored).await?;
+            copier.note_copy(&app, raised.folders, LastCopy::at(raised.serial, CopyKind::Snapshot)).await
+        });
+        recording.await?
     }
 
     /// A dump if the app is a running service that can make one; otherwise its files.
@@ -132,6 +147,7 @@ impl Attempt<'_> {
                 })
                 .await;
         }
+        self.copier.check_folders(&Holder::source(row)).await?;
         let bytes = self.copier.size_of(row).await;
         // First, so that the app is not stopped for a host that cannot take it.
         let sink = tunnels.open(to, Transfer::Unpack { folders, bytes }).await?;

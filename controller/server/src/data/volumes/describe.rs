@@ -57,6 +57,7 @@ pub(crate) fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData 
         task,
         ended,
         restorable,
+        went_back: state.older_volumes(app).is_some(),
         archive_error: archive.error,
         replica: crate::data::volumes::replica::describe(state, app),
         architecture: pontoon_core::data::volumes::data_architecture(state, app).cloned(),

@@ -92,6 +92,14 @@ pub(crate) async fn cancel(
     cluster.change(key, command::AdvanceVolumeTask { app, attempt: task.attempt, step }).await
 }
 
+pub(crate) async fn keep(
+    Context(cluster): Context<Cluster>,
+    key: Key,
+    Owner(app): Owner,
+) -> ApiResult<Applied<Changed>> {
+    cluster.change(key, command::KeepOlderVolumes { app }).await
+}
+
 pub(crate) async fn prune(
     Context(api): Context<Api>,
     key: Key,

@@ -1,20 +1,26 @@
-//! Finds the snapshots and WAL that the state lists, but the backup target no longer has.
+//! Finds the snapshots and WAL that the state lists, but the backup target or a host no longer has.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 
 use pontoon_core::State;
-use pontoon_model::{AppName, ChunkSeries, Copies, Location, Loss, Place, Timestamp, VolumeSnapshot};
+use pontoon_model::{
+    AppName, ChunkSeries, Copies, CopiesRow, HostName, Location, Loss, Place, Timestamp, VolumeSnapshot,
+};
+use pontoon_proto::Transfer;
 use pontoon_proto::volumes::{FileKind, RepositoryFile};
 
 use super::{Copier, chunks};
 use crate::data::backup::{Target, TargetError};
 
-/// The paths of the files in the target.
+/// The paths of the files in a place.
 type Files = BTreeSet<String>;
 
 type Losses = BTreeMap<AppName, BTreeMap<u32, Option<Loss>>>;
 
-/// What the target lacks of a snapshot.
+type Holes<'a> = Vec<(&'a AppName, &'a VolumeSnapshot, Option<Hole>)>;
+
+/// What a place lacks of a snapshot.
 enum Hole {
     Files,
     /// The WAL after this chunk, or all of it.
@@ -30,8 +36,26 @@ impl Copier {
         target: &Target,
         url: &str,
     ) -> Result<Losses, TargetError> {
+        Ok(self.changes(holes(state, target, url).await?).await)
+    }
+
+    /// The same for what is stored on a host.
+    pub(super) async fn changed_losses_on(&self, state: &State, host: &HostName) -> io::Result<Losses> {
+        let (place, mut all) = (Place::Host(host.clone()), Vec::new());
+        for row in state.copies().filter(|row| snapshots_in(&row.copies, &place).next().is_some()) {
+            let listing = self.ask_host(host, Transfer::ListCopies { app: row.app.clone() }).await?;
+            let files = String::from_utf8_lossy(&listing).lines().map(str::to_owned).collect();
+            // This host cannot tell that the files of another are back.
+            let is_only_here = |snapshot| row.copies.places_of(snapshot).all(|other| *other == place);
+            let found = holes_of(state, row, &place, &files).into_iter();
+            all.extend(found.filter(|(_, snapshot, hole)| hole.is_some() || is_only_here(snapshot)));
+        }
+        Ok(self.changes(all).await)
+    }
+
+    async fn changes(&self, holes: Holes<'_>) -> Losses {
         let mut changed = Losses::new();
-        for (app, snapshot, hole) in holes(state, target, url).await? {
+        for (app, snapshot, hole) in holes {
             let loss = match hole {
                 Some(Hole::WalAfter(Some(last))) => {
                     // A chunk that cannot be read is of no use either.
@@ -44,7 +68,7 @@ impl Copier {
                 changed.entry(app.clone()).or_default().insert(snapshot.number, loss);
             }
         }
-        Ok(changed)
+        changed
     }
 }
 
@@ -68,11 +92,7 @@ fn finished_at(snapshot: &VolumeSnapshot) -> Timestamp {
     snapshot.base.map_or(snapshot.at, |base| base.finished_at)
 }
 
-async fn holes<'a>(
-    state: &'a State,
-    target: &Target,
-    url: &str,
-) -> Result<Vec<(&'a AppName, &'a VolumeSnapshot, Option<Hole>)>, TargetError> {
+async fn holes<'a>(state: &'a State, target: &Target, url: &str) -> Result<Holes<'a>, TargetError> {
     let (place, mut all) = (Place::Storage(url.to_owned()), Vec::new());
     for row in state.copies() {
         let locate = |series: &ChunkSeries, number| chunks::location(state, &row.app, series, number);
@@ -80,15 +100,23 @@ async fn holes<'a>(
         for folder in folders(&row.copies, &place, locate) {
             files.extend(target.paths_below(&folder).await?);
         }
-        for snapshot in &row.copies.snapshots {
-            let hole = match snapshot.location.place == place && !is_stored(snapshot, &files) {
-                true => Some(Hole::Files),
-                false => last_chunk_before_hole(&row.copies, snapshot, &place, &files, locate).map(Hole::WalAfter),
-            };
-            all.push((&row.app, snapshot, hole));
-        }
+        all.extend(holes_of(state, row, &place, &files));
     }
     Ok(all)
+}
+
+/// The snapshots that need files in `place`.
+fn snapshots_in<'a>(copies: &'a Copies, place: &Place) -> impl Iterator<Item = &'a VolumeSnapshot> {
+    copies.snapshots.iter().filter(move |snapshot| copies.places_of(snapshot).any(|other| other == place))
+}
+
+fn holes_of<'a>(state: &State, row: &'a CopiesRow, place: &Place, files: &Files) -> Holes<'a> {
+    let locate = |series: &ChunkSeries, number| chunks::location(state, &row.app, series, number);
+    let hole = |snapshot: &VolumeSnapshot| match snapshot.location.place == *place && !is_stored(snapshot, files) {
+        true => Some(Hole::Files),
+        false => last_chunk_before_hole(&row.copies, snapshot, place, files, locate).map(Hole::WalAfter),
+    };
+    snapshots_in(&row.copies, place).map(|snapshot| (&row.app, snapshot, hole(snapshot))).collect()
 }
 
 /// The folders that have the app's files in `place`: its own, and those of the cluster's predecessors.

@@ -9,6 +9,7 @@ mod failover;
 pub(crate) mod files;
 pub(crate) mod handlers;
 pub(crate) mod losses;
+pub(crate) mod older;
 pub(crate) mod owner;
 pub(crate) mod problems;
 mod recovery;
@@ -93,6 +94,13 @@ impl Copier {
             }
             sleep(RETRY).await;
         }
+    }
+
+    /// The state with everything that has been committed, also by another leader.
+    async fn newest_state(&self) -> io::Result<std::sync::Arc<State>> {
+        let index =
+            self.reads.index().await.map_err(|error| io::Error::new(io::ErrorKind::ConnectionAborted, error))?;
+        Ok(timeout(APPLY_TIMEOUT, self.feed.at(index)).await?)
     }
 
     /// Waits for a state in which `check` finds something.

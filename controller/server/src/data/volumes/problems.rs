@@ -8,7 +8,7 @@ use pontoon_core::State;
 use pontoon_core::data::{recovery, volume_replica, volumes};
 use pontoon_kit::clock;
 use pontoon_model::{
-    App, AppName, Failover, HostState, Leftover, Loss, Replica, Takeover, Timestamp, VolumeAction, VolumesRow,
+    App, AppName, Failover, HostState, Leftover, Loss, Place, Replica, Takeover, Timestamp, VolumeAction, VolumesRow,
 };
 
 use crate::data::services;
@@ -26,6 +26,7 @@ pub(crate) fn all(state: &State, app: &App, reported: &[Volume], now: Timestamp)
     let single = [host_lost(state, app, row), blocks_drain(state, row), service_not_ready(state, owner)];
     let single = single.into_iter().filter(|_| state.replicated(owner).is_none());
     let others = [
+        super::older::problems::of_volumes(state, row),
         snapshot_failed(state, owner),
         snapshot_damaged(state, owner),
         snapshot_missing(state, owner),
@@ -113,20 +114,25 @@ pub(crate) fn snapshot_missing(state: &State, app: &AppName) -> Option<Problem> 
     let snapshots = &state.copies_of(app)?.snapshots;
     let mut recent = snapshots.iter().rev().take(volumes::schedule(state, app).keep as usize + 1);
     let newest = recent.find(|snapshot| snapshot.loss.is_some())?;
+    let place = newest.location.place.describe();
     let what = match newest.loss? {
         Loss::Files => {
             let missing = snapshots.iter().filter(|snapshot| snapshot.is_missing());
             let numbers: Vec<String> = missing.map(|snapshot| snapshot.number.to_string()).collect();
-            format!("the backup target has lost snapshot {}", numbers.join(" and snapshot "))
+            format!("{place} has lost snapshot {}", numbers.join(" and snapshot "))
         }
         Loss::WalAfter(time) => format!(
-            "WAL is missing from the backup target, so snapshot {} can only be restored up to {}",
+            "WAL is missing from {place}, so snapshot {} can only be restored up to {}",
             newest.number,
             clock::rfc3339(time.0 / 1000)
         ),
     };
     let severity = if snapshots.last() == Some(newest) { Critical } else { Warning };
-    let step = "check that its drive is mounted and that nothing else deletes there, then run `pontoon backup check`";
+    let check = match newest.location.place {
+        Place::Storage(_) => "run `pontoon backup check`",
+        Place::Host(_) => "restart its agent",
+    };
+    let step = format!("check that its drive is mounted and that nothing else deletes there, then {check}");
     Some(Problem::of_app(severity, Kind::SnapshotMissing, app, what).next_step(step))
 }
 
@@ -255,6 +261,7 @@ mod tests {
             since: Timestamp(number * 60_000),
             why: "it failed over".into(),
             delete_at: None,
+            replaced_by_copy_of: None,
             has_writes_after: Some(Timestamp(number * 60_000 - 30_000)),
         };
         let problem = format!("{:?}", writes_lost(&[leftover(1), leftover(2)], &"shop".parse().unwrap()).unwrap());

@@ -23,7 +23,7 @@ use super::{Copier, shortened};
 const RETRY: Duration = Duration::from_secs(15);
 
 /// Keeps one task running for each key that `wanted` returns.
-async fn keep_running<K: Ord + Clone, F>(
+pub(super) async fn keep_running<K: Ord + Clone, F>(
     copier: &Copier,
     wanted: impl Fn(&State) -> Vec<K>,
     start: impl Fn(Copier, K) -> F,
@@ -103,8 +103,7 @@ impl Copier {
             let granting = async {
                 let asked = tunnel.receiver.data().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
                 // Another leader may have begun a failover.
-                let index = self.reads.index().await.map_err(io::Error::other)?;
-                let state = self.feed.at(index).await;
+                let state = self.newest_state().await?;
                 if volume_replica::lease_holder(&state, app) != Some(host) {
                     return Err(io::Error::other("it no longer has the volumes"));
                 }
@@ -122,6 +121,7 @@ pub(crate) fn describe(state: &State, app: &AppName) -> Option<volumes::Replica>
     let is_down = |host: &&HostName| !state.host_is(host, HostState::Up);
     let down = [Some(&row.host), replica.map(|replica| &replica.host)].into_iter().flatten().find(is_down);
     let error = down.map(|host| format!("{host} is down")).or_else(|| match replica {
+        Some(_) if state.older_volumes(app).is_some() => Some("the volumes have gone back in time".to_owned()),
         Some(replica) => replica.error.clone(),
         None => volume_replica::new_host(state, row).err().map(|rejected| rejected.message),
     });

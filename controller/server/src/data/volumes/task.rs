@@ -35,6 +35,7 @@ impl LeaderTask for Copier {
             delete_leftovers(self),
             archive::archive_all(self),
             archive::delete_expired(self),
+            super::older::check_returning_hosts(self),
             replica::keep_replicas(self),
             replica::grant_leases(self)
         );
@@ -97,6 +98,7 @@ async fn delete_leftovers(copier: &Copier) {
             }
             let deleting = async {
                 if disposal == Disposal::Delete {
+                    copier.check_place(&location.place).await?;
                     copier.delete(&location).await?;
                 }
                 copier.commit(forget).await

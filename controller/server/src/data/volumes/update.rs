@@ -4,9 +4,10 @@ use std::io;
 use std::time::Duration;
 
 use pontoon_core::command::TaskStep;
+use pontoon_core::data::older_volumes::Holder;
 use pontoon_core::data::volume_replica;
 use pontoon_core::{State, level};
-use pontoon_model::{CollectMap, HostName, HostState, Replica, Takeover, VolumesRow, wire};
+use pontoon_model::{CollectMap, CopyKind, HostName, HostState, LastCopy, Replica, Takeover, VolumesRow, wire};
 use pontoon_proto::tunnels::STALL_TIMEOUT;
 use pontoon_proto::volumes::{CopyState, Folders, Grantor, Reading, Update};
 use pontoon_proto::{Transfer, Tunnel};
@@ -57,6 +58,30 @@ impl<'a> Copy<'a> {
 impl Copier {
     /// The inner error says why the copy takes no more updates.
     pub(super) async fn update(&self, copy: &Copy<'_>, reading: Reading) -> io::Result<Result<(), String>> {
+        let (app, source) = (&copy.row.app, Holder::source(copy.row));
+        if !copy.is_replica {
+            self.check_folders(&source).await?;
+            return self.send_update(copy, reading).await;
+        }
+        let replica = self.replica_of(app)?;
+        let began = self.raise_above(&source, self.serial_of_replica(&replica).await?).await?.serial;
+        let sent = self.send_update(copy, reading).await?;
+        // After the last update of a stopped app, the replica takes the place of the volumes.
+        if sent.is_ok() && reading != Reading::Stopped {
+            // Once more, since an image from during the update may lack some of it.
+            let mut raised = self.raise_above(&source, began).await?;
+            raised.folders.extend(self.pass_on(&replica, &raised).await?);
+            let copy = LastCopy { kind: CopyKind::Replica, began, serial: raised.serial };
+            self.note_copy(app, raised.folders, copy).await?;
+        }
+        Ok(sent)
+    }
+
+    fn replica_of(&self, app: &pontoon_model::AppName) -> io::Result<Holder> {
+        self.feed.look(|state| Holder::replica(state, app)).ok_or_else(|| io::Error::other("the replica is gone"))
+    }
+
+    async fn send_update(&self, copy: &Copy<'_>, reading: Reading) -> io::Result<Result<(), String>> {
         let (row, id) = (copy.row, rand::random());
         let bytes = if copy.exists { 0 } else { self.size_of(row).await };
         let receive =
@@ -144,6 +169,7 @@ impl Attempt<'_> {
         if how == Takeover::Planned {
             return self.hand_over(copy).await;
         }
+        self.copier.check_folders(&self.copier.replica_of(self.app)?).await?;
         let mut copy = Copy { seal: Some(self.first_seal()), ..copy };
         let sealing = self.copier.seal(&mut copy).await?;
         let is_leased = replica.fenced || how == Takeover::Automatic;
@@ -182,6 +208,9 @@ impl Attempt<'_> {
                 () = self.copier.until(|state| state.host_is(host, HostState::Lost).then_some(())) => "it is lost again".to_owned(),
             };
             tracing::warn!(%app, %host, why, "cannot copy the last changes of a host that has returned during a failover");
+            if self.copier.feed.look(|state| state.older_volumes(app).is_some()) {
+                return false;
+            }
             sleep(RETRY).await;
         }
         false

@@ -17,6 +17,10 @@ pub(crate) const MIN_FREE_DISK: u64 = 512 * 1024 * 1024;
 
 const ADD_ONE: &str = "`pontoon machine add root@HOST --site NAME --roles controller`";
 
+/// How to make one controller's state that of the cluster.
+pub(crate) const RECOVER: &str = "stop the controller, run \
+    `pontoon controller recover --from-this-copy --config /etc/pontoon/controller.toml` on its machine, and start it";
+
 /// What only the controller that is looking knows.
 pub(crate) struct ThisController<'a> {
     pub(crate) name: &'a ControllerName,
@@ -24,6 +28,8 @@ pub(crate) struct ThisController<'a> {
     pub(crate) clock_behind: Duration,
     /// Why its Raft timeouts are too short.
     pub(crate) timing_warning: Option<String>,
+    /// The controllers whose log has another history.
+    pub(crate) diverged: Vec<ControllerName>,
 }
 
 pub(crate) fn is_voter(row: &Controller) -> bool {
@@ -61,12 +67,22 @@ pub(crate) fn no_leader(voters: &[&ControllerName]) -> Problem {
 
 pub(crate) fn all(rows: &[Controller], this: &ThisController) -> Vec<Problem> {
     let mut problems = of_members(rows);
+    problems.extend(this.diverged.iter().map(|other| diverged(this.name, other)));
     problems.extend(clock_behind(this.name, this.clock_behind));
     problems.extend(this.timing_warning.as_ref().map(|warning| {
         let message = format!("the Raft timeouts of controller {} are too short: {warning}", this.name);
         Problem::new(Warning, Kind::ControllerTiming, this.name, message)
     }));
     problems
+}
+
+fn diverged(own: &ControllerName, other: &ControllerName) -> Problem {
+    let message = format!(
+        "the controllers {own} and {other} each have changes that the other lacks, as after a return to a disk image. \
+         Both keep their data, and exchange none"
+    );
+    let step = format!("stop the one whose state you do not want. For the other: {RECOVER}");
+    Problem::new(Critical, Kind::ControllerDiverged, other, message).next_step(step)
 }
 
 fn of_members(rows: &[Controller]) -> Vec<Problem> {

@@ -8,7 +8,7 @@ use super::{Draft, ReplicationChange as Change, has_passed, protection, servos};
 use crate::data::postgres_replication::Members;
 
 /// How long an election waits for standbys beyond its quorum. Their reports make up for a member whose disk was put back to an
-/// earlier state, which nobody can detect.
+/// earlier state, if no serial shows that.
 const STRAGGLERS: Duration = Duration::from_secs(3);
 /// How long a primary may be without standbys that are running, before these try without it.
 const ISOLATION: Duration = Duration::from_secs(10);

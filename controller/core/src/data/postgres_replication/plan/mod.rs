@@ -23,7 +23,8 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     for row in state.replications() {
         let members = Members { state: &state, row };
         let Some(app) = state.app(&row.app) else { continue };
-        if state.volume_task(&row.app).is_some_and(|task| task.halted) {
+        let is_halted = state.volume_task(&row.app).is_some_and(|task| task.halted);
+        if is_halted || state.older_volumes(&row.app).is_some() {
             continue;
         }
         if row.members.is_empty() {
