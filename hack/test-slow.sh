@@ -27,7 +27,7 @@ readonly seeds=10
 # They need a second binary, so they are a job.
 readonly upgrade_tests='test(/^upgrade::/)'
 readonly released_tests='test(/^(nat::a_released|released::)/)'
-readonly in_lab='(kind(test) & package(pontoon-testbed) & test(/^(disaster|drill|lab|names|nat|released|replica|replication|torture)::/))'
+readonly in_lab='(kind(test) & package(pontoon-testbed) & test(/^(disaster|drill|lab|names|nat|older_disks|released|replica|replication|torture)::/))'
 readonly lab_tests="($in_lab - default() - $released_tests)"
 readonly long_tests="((not default()) - $upgrade_tests - $in_lab)"
 slice=

@@ -39,14 +39,36 @@ impl Disk {
     /// Drops all that was written but not synced, as a power cut does, and mounts it again. End the processes that use it first.
     pub fn unplug(&self) -> Result<()> {
         run("python3", &["-c", include_str!("unplug.py"), utf8(&self.mounted)?])?;
+        self.detach()?;
+        mount(&self.image, &self.mounted)
+    }
+
+    /// Copies the disk at one instant, as a provider's snapshot does. Writes wait meanwhile.
+    pub fn take_snapshot(&self) -> Result<()> {
+        run("fsfreeze", &["--freeze", utf8(&self.mounted)?])?;
+        let copied = copy(&self.image, &self.snapshot());
+        run("fsfreeze", &["--unfreeze", utf8(&self.mounted)?]).and(copied)
+    }
+
+    /// Puts the disk back to its last snapshot. End the processes that use it first.
+    pub fn restore_snapshot(&self) -> Result<()> {
+        self.detach()?;
+        copy(&self.snapshot(), &self.image)?;
+        mount(&self.image, &self.mounted)
+    }
+
+    fn snapshot(&self) -> PathBuf {
+        self.image.with_extension("snapshot")
+    }
+
+    fn detach(&self) -> Result<()> {
         self.unmount()?;
         // A container that starts has a copy of all mounts for a moment. Until that is gone, `mount` would return the dead file system.
         crate::until("the loop device to be free", Duration::from_secs(30), || {
             let devices = run("losetup", &["--associated", utf8(&self.image)?])?;
             ensure!(devices.is_empty(), "{devices}");
             Ok(())
-        })?;
-        mount(&self.image, &self.mounted)
+        })
     }
 
     fn unmount(&self) -> Result<()> {
@@ -142,6 +164,10 @@ impl Drop for Slow {
 fn mount(image: &Path, folder: &Path) -> Result<()> {
     // Otherwise ext4 syncs a file that replaces another, which no program may count on.
     run("mount", &["-o", "loop,noinit_itable,noauto_da_alloc", utf8(image)?, utf8(folder)?]).map(drop)
+}
+
+fn copy(from: &Path, to: &Path) -> Result<()> {
+    run("cp", &["--sparse=always", utf8(from)?, utf8(to)?]).map(drop)
 }
 
 fn utf8(path: &Path) -> Result<&str> {

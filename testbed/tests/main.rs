@@ -26,6 +26,7 @@ mod maintenance;
 mod moving;
 mod names;
 mod nat;
+mod older_disks;
 mod openapi;
 mod point_in_time;
 mod pools;

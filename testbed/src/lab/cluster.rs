@@ -35,6 +35,8 @@ pub struct Options {
     pub sources: Vec<PathBuf>,
     /// Whether there are five sites with a controller each, and not three.
     pub five_sites: bool,
+    /// Only this many of those sites.
+    pub most_sites: Option<usize>,
     /// Whether there is a fourth host, [`Site::D`], which has no controller.
     pub spare_host: bool,
     /// The sites that are a [`Home`]. Not [`Site::A`], through which the others join.
@@ -111,7 +113,8 @@ impl Lab {
             format!("{}:{}", share.display(), Self::SHARE),
             "/var/lib/docker".into(),
         ];
-        let controllers = if options.five_sites { Site::FIVE.to_vec() } else { Site::THREE.to_vec() };
+        let mut controllers = if options.five_sites { Site::FIVE.to_vec() } else { Site::THREE.to_vec() };
+        controllers.truncate(options.most_sites.unwrap_or(usize::MAX));
         let sites = controllers.iter().copied().chain(options.spare_host.then_some(Site::D)).collect();
         let machines =
             Machines::start(&Hardware { image: image.clone(), sites, volumes, data_folder: "/var/lib/pontoon" })?;
@@ -177,10 +180,12 @@ impl Lab {
                 Ok(())
             })?;
         }
+        // The second of two stays a learner.
+        let followers = (self.controllers.len() - 1) / 2 * 2;
         until("all controllers to vote", PATIENCE, || {
             let controllers = self.json(&["controllers"])?;
             let voters = controllers.as_array().into_iter().flatten().filter(|one| one["role"] == "voter");
-            ensure!(voters.count() == self.controllers.len() - 1, "{controllers}");
+            ensure!(voters.count() == followers, "{controllers}");
             Ok(())
         })?;
         in_parallel(self.machines.sites(), |site| self.join(site, Role::Agent))?;

@@ -27,6 +27,7 @@ const RECOVERY: Duration = Duration::from_secs(180);
 const EXPECTED: &[ProblemKind] = &[
     ProblemKind::MembersUnreachable,
     ProblemKind::WritesLost,
+    ProblemKind::OlderVolumeReplaced,
     ProblemKind::AppServerErrors,
     ProblemKind::AppSlow,
     ProblemKind::JobFailed,
@@ -117,9 +118,7 @@ pub(super) fn at_the_end(world: &World, operator: &mut Operator, calm_since: u64
     let copies = until("cron jobs and copies to go on", 2 * RECOVERY, || {
         std::thread::sleep(Duration::from_secs(1));
         has_no_problems(world, &[])?;
-        let replica = world.api.send::<AppData>(call::show_data(&parsed(Journal::NAME)))?.replica;
-        let synced_at = replica.as_ref().and_then(|replica| replica.synced_at);
-        ensure!(synced_at.is_some_and(|at| at.0 > calm_since), "the journal's replica is not updated: {replica:?}");
+        is_replica_updated(world, calm_since)?;
         let jobs: Vec<Job> = world.api.send(call::list_jobs(&parsed(WEB)))?;
         let mut runs = jobs.iter().flat_map(|job| &job.runs);
         let is_recent = |at: u64| at > calm_since && at < unix_millis();
@@ -130,6 +129,21 @@ pub(super) fn at_the_end(world: &World, operator: &mut Operator, calm_since: u64
         Ok(())
     });
     copies.map_err(|error| Failure::Product(Check::Health, error))
+}
+
+fn is_replica_updated(world: &World, since: u64) -> Result<()> {
+    let replica = world.api.send::<AppData>(call::show_data(&parsed(Journal::NAME)))?.replica;
+    let synced_at = replica.as_ref().and_then(|replica| replica.synced_at);
+    ensure!(synced_at.is_some_and(|at| at.0 > since), "the journal's replica is not updated: {replica:?}");
+    Ok(())
+}
+
+pub(super) fn until_replica_updated(world: &World) -> Result<()> {
+    let since = unix_millis();
+    until("an update of the replica", 2 * RECOVERY, || {
+        std::thread::sleep(Duration::from_secs(1));
+        is_replica_updated(world, since)
+    })
 }
 
 /// Waits until `status` has no problem, the database has all its members, and every client is served.

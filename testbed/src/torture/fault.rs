@@ -6,12 +6,14 @@ use std::time::Duration;
 use anyhow::Result;
 use nix::sys::signal::Signal;
 
-use super::World;
+use super::{World, check};
 use crate::lab::{Database, Role, Site};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     PowerLoss,
+    /// The site loses power, and returns with its disk as it was before the last update of the replica.
+    OlderDisk,
     /// All sites lose power.
     Blackout,
     Cut,
@@ -43,7 +45,7 @@ pub(super) struct Fault {
 
 impl Kind {
     pub(super) fn cuts_power(self) -> bool {
-        matches!(self, Self::PowerLoss | Self::Blackout)
+        matches!(self, Self::PowerLoss | Self::OlderDisk | Self::Blackout)
     }
 
     fn is_everywhere(self) -> bool {
@@ -79,6 +81,14 @@ impl Fault {
         let mut others = machines.sites().iter().copied().filter(|other| *other != site);
         match self.kind {
             Kind::PowerLoss => machines.power_off(&[site]),
+            Kind::OlderDisk => {
+                // The first update makes sure that the snapshot has the folders of the replica.
+                check::until_replica_updated(world)?;
+                machines.disk(site)?.take_snapshot()?;
+                check::until_replica_updated(world)?;
+                machines.power_off(&[site])?;
+                machines.disk(site)?.restore_snapshot()
+            }
             Kind::Blackout => machines.power_off(machines.sites()),
             Kind::Cut => network.cut_off(site),
             Kind::DropOutgoing => others.try_for_each(|other| network.drop_packets(site, other)),
@@ -110,7 +120,7 @@ impl Fault {
     pub(super) fn end(&self, world: &World) -> Result<()> {
         let (lab, machines, site) = (&world.lab, &world.lab.machines, self.at);
         match self.kind {
-            Kind::PowerLoss => machines.power_on(&[site]),
+            Kind::PowerLoss | Kind::OlderDisk => machines.power_on(&[site]),
             Kind::Blackout => machines.power_on(machines.sites()),
             Kind::Cut | Kind::DropOutgoing | Kind::DropIncoming | Kind::RefuseConnections | Kind::CutLink => lab.heal(),
             Kind::Delay(_) => machines.network().end_delay(),

@@ -77,6 +77,8 @@ pub fn run(settings: &Settings, schedule: &Schedule) -> anyhow::Result<Summary> 
         world.timeline.note(format_args!("seed {}: {} faults", schedule.seed, schedule.faults()));
         let (mut summary, mut operator) = (Summary::default(), Operator::new(schedule.seed));
         let mut calm_since = 0;
+        // A released agent keeps no serials.
+        let mut older_disk = if settings.released.is_none() { schedule.older_disk.as_ref() } else { None };
         for rounds in schedule.rounds.chunks(Schedule::ROUNDS_PER_CHECK) {
             let is_calm = AtomicBool::new(false);
             thread::scope(|scope| {
@@ -86,6 +88,10 @@ pub fn run(settings: &Settings, schedule: &Schedule) -> anyhow::Result<Summary> 
                 working.join().expect("no panic");
                 ran.map_err(Failure::Lab)
             })?;
+            if let Some(round) = older_disk.take() {
+                check::after_faults(world, &mut operator)?;
+                run_round(world, round, &mut summary).map_err(Failure::Lab)?;
+            }
             calm_since = unix_millis();
             check::after_faults(world, &mut operator)?;
         }

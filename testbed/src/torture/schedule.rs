@@ -19,6 +19,8 @@ const LONG: std::ops::Range<u64> = 40..46;
 pub struct Schedule {
     pub seed: u64,
     pub(super) rounds: Vec<Round>,
+    /// It follows the first check, and comes alone: with another fault, a person may have to choose between two copies.
+    pub(super) older_disk: Option<Round>,
     /// The most that the operator does between two checks.
     pub(super) commands_per_check: usize,
 }
@@ -50,7 +52,7 @@ impl Schedule {
 
     pub fn of(seed: u64, faults: usize) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
-        let mut schedule = Self { seed, rounds: Vec::new(), commands_per_check: 5 };
+        let mut schedule = Self { seed, rounds: Vec::new(), older_disk: None, commands_per_check: 5 };
         while let left @ 1.. = faults - schedule.faults() {
             let count = if random.random_bool(0.6) { left.min(2) } else { 1 };
             let mut faults = vec![(kind(&mut random), victim(&mut random))];
@@ -66,6 +68,13 @@ impl Schedule {
             let (stagger, hold) = (Duration::from_secs(stagger), Duration::from_secs(hold));
             schedule.rounds.push(Round { faults, stagger, hold, ends_after_failover: false });
         }
+        let victim = [Victim::Leader, Victim::Volume, Victim::Primary, victim(&mut random)][seed as usize % 4];
+        schedule.older_disk = Some(Round {
+            faults: vec![(Kind::OlderDisk, victim)],
+            stagger: Duration::ZERO,
+            hold: Duration::from_secs(random.random_range(SHORT.start..MEDIUM.end)),
+            ends_after_failover: false,
+        });
         schedule
     }
 
@@ -77,7 +86,12 @@ impl Schedule {
             hold: Duration::from_secs(120),
             ends_after_failover: true,
         };
-        Self { seed: 0, rounds: vec![round(Victim::Volume), round(Victim::Primary)], commands_per_check: 1 }
+        Self {
+            seed: 0,
+            rounds: vec![round(Victim::Volume), round(Victim::Primary)],
+            older_disk: None,
+            commands_per_check: 1,
+        }
     }
 
     pub fn faults(&self) -> usize {
