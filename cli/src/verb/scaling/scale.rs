@@ -151,7 +151,9 @@ pub(crate) async fn until_scaled(client: &Client, app: &AppName, processes: &[Pr
         if now.live.is_none() {
             return Ok("scale is set; it takes effect with the first deployment".into());
         }
-        let servos = client.send(call::list_servos(app)).await?;
+        let mut servos = client.send(call::list_servos(app)).await?;
+        // Previews and canaries have their own number of servos.
+        servos.retain(|servo| Some(servo.release) == now.live);
         let wanted = |process: &ProcessName| now.scale.get(process).map_or(0, total);
         let counted: Vec<_> =
             processes.iter().map(|process| (process, Counted::of(&servos, process), wanted(process))).collect();
