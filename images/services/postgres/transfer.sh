@@ -127,7 +127,13 @@ switch_databases() { # NAME_FOR_THE_OLD_ONE
     local old status=0
     old=$(sql -c "SELECT oid FROM pg_database WHERE datname = 'app'")
     # The rename holds new sessions back, and waits five seconds for the others to end.
-    while sql -c "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid = $old" >/dev/null; do sleep 0.1; done &
+    (
+        # With a trap, it exits only after its query, which would otherwise terminate this script's next session.
+        trap exit TERM
+        while sql -c "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid = $old" >/dev/null; do
+            sleep 0.1
+        done
+    ) &
     sql --single-transaction --set staging=$staging --set old="$old" --set aside="$1" --set path="$search_path" --file - <<'SQL' || status=$?
 ALTER DATABASE app RENAME TO :"aside";
 ALTER DATABASE :"staging" RENAME TO app;
@@ -142,6 +148,7 @@ SELECT format('GRANT %s ON DATABASE app TO %s', privilege_type, CASE grantee WHE
 FROM pg_database, aclexplode(datacl) WHERE oid = :old \gexec
 SQL
     kill $!
+    wait $! || true
     return $status
 }
 
