@@ -273,24 +273,16 @@ fn a_superseded_deployment_exits_with_1() {
 }
 
 #[test]
-fn a_compose_file_that_needs_a_higher_feature_level_creates_no_app() {
+fn a_compose_file_for_a_controller_without_projects_creates_no_app() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("compose.yaml"), "name: shop\nservices:\n  web:\n    build: .\n").unwrap();
     fs::write(folder.path().join("Dockerfile"), "FROM scratch\nARG TOKEN\n").unwrap();
-    let status = serde_json::json!({
-        "controller": "c1", "leader": "c1", "leader_silent": false, "index": 9, "feature_level": 4, "base_domain": "localhost",
-        "controllers": 3, "hosts": 1, "hosts_up": 1, "balancers": 1, "apps": 0, "servos": 0, "servos_ready": 0, "problems": [],
-        "version": "0.1.0",
-    });
-    let controller = Controller::start([("GET /v1/status", vec![(200, status.to_string())])].into());
+    let (asked, unknown) = ("GET /v1/projects/shop/env", error("not_found", "there is nothing at this path"));
+    let controller = Controller::start([(asked, vec![(404, unknown)])].into());
     let output = controller.pontoon(folder.path(), &["deploy", "compose.yaml"]);
     assert_ended(&output, 1);
-    assert!(
-        text(&output.stderr).contains("needs feature level 5, but the cluster is at 4"),
-        "{}",
-        text(&output.stderr)
-    );
-    assert!(controller.requests().iter().all(|request| request == "GET /v1/status"), "{:?}", controller.requests());
+    assert!(text(&output.stderr).contains("too old for compose files"), "{}", text(&output.stderr));
+    assert_eq!(controller.requests(), [asked]);
 }
 
 #[test]
@@ -546,6 +538,7 @@ fn some_commands_work_without_a_cluster() {
     let output = pontoon(folder.path(), &["version", "-o", "json"], None);
     let version: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(version["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(version["feature_level"], pontoon_model::NEWEST_LEVEL, "`upgrade --back` asks for it");
     assert_eq!(version["commit"].as_str().unwrap_or_default(), std::env::var("PONTOON_COMMIT").unwrap_or_default());
 }
 

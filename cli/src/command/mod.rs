@@ -116,7 +116,8 @@ fn run_other(command: Other, global: &GlobalArgs) -> anyhow::Result<()> {
         #[cfg(not(feature = "server"))]
         Other::ServerOnly(_) => Err(crate::error::only_the_client()),
         Other::Version => {
-            let version = serde_json::json!({ "version": VERSION, "commit": commit() });
+            let level = pontoon_model::NEWEST_LEVEL;
+            let version = serde_json::json!({ "version": VERSION, "commit": commit(), "feature_level": level });
             Ok(output::print(global.output, &version, |_| format!("pontoon {}", *VERSION_TEXT))?)
         }
         Other::Guide => {

@@ -879,6 +879,25 @@ async fn the_leader_raises_the_feature_level_when_all_can_read_the_next() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_feature_level_rises_to_a_given_one_once_all_members_can_read_that() {
+    let cluster = Cluster::start_reading(3).await;
+    let follower = cluster.consensus((cluster.leader().await + 1) % 3);
+    follower.proposer().propose(create("a")).await.unwrap();
+    let (_, index) = follower.proposer().propose(label("x")).await.unwrap();
+    follower.feed().at(index).await;
+
+    cluster.fakes.readable.store(4, Ordering::Relaxed);
+    let refused = follower.levels().raise_to(5, Vec::new()).await.unwrap_err().to_string();
+    assert!(refused.contains("from 3 to 5, which is held back by controller"), "{refused}");
+    cluster.fakes.readable.store(pontoon_core::level::NEWEST, Ordering::Relaxed);
+    for needed in [5, 4] {
+        let index = follower.levels().raise_to(needed, Vec::new()).await.unwrap();
+        assert_eq!(follower.feed().at(index).await.feature_level(), 5);
+    }
+    cluster.shut_down().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_an_upgrade_the_feature_level_stays_until_it_is_raised_by_hand() {
     let cluster = Cluster::start_reading(3).await;
     let leader = cluster.leader().await;

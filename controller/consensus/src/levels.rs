@@ -108,6 +108,27 @@ impl Levels {
         })
     }
 
+    /// Raises the level to `needed` and no further, unless a controller or one of `other_blockers` holds it back.
+    /// Returns an index from which the cluster has that level.
+    pub fn raise_to(&self, needed: u32, other_blockers: Vec<String>) -> BoxFuture<'_, Result<u64, ProposeError>> {
+        Box::pin(async move {
+            let (now, index) = self.feed.look(|state| (state.feature_level(), state.index()));
+            if now >= needed {
+                return Ok(index);
+            }
+            let blockers = [self.support(needed - 1).await.blockers, other_blockers].concat();
+            if blockers.is_empty() {
+                return self.raise(now, needed).await;
+            }
+            let reason = format!(
+                "it must raise the feature level from {now} to {needed}, which is held back by {}. Upgrade, start or \
+                 remove these machines, and try again; `pontoon upgrade --check` shows all versions",
+                blockers.join(", ")
+            );
+            Err(ProposeError::NeedsLevel { reason })
+        })
+    }
+
     /// Raises the level when that is due and this controller leads. Ends when this controller supports no higher level, or with the
     /// consensus.
     pub(super) async fn run(self, mut leadership: watch::Receiver<Leadership>, blockers: LevelBlockers) {

@@ -106,6 +106,9 @@ pub const BACKUP_WRITERS: u32 = 6;
 /// reached the replica.
 pub const CAREFUL_FAILOVER: u32 = 6;
 
+/// From this level on a PostgreSQL service can have two members (decision 0056).
+pub const TWO_MEMBERS: u32 = 6;
+
 /// From this level on the reports of members have notes.
 pub const MEMBER_NOTES: u32 = 6;
 

@@ -66,12 +66,26 @@ impl Fixture {
     }
 
     pub(crate) async fn start() -> Self {
+        Self::start_with(None).await
+    }
+
+    /// A cluster that has just been upgraded from the version with this feature level.
+    pub(crate) async fn upgraded_from(level: u32) -> Self {
+        let mut state = State::default().at_level(level);
+        state.skip(1);
+        Self::start_with(Some(state)).await
+    }
+
+    async fn start_with(state: Option<State>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let identity = Authority::create().unwrap().issue(Role::Controller, "a").unwrap();
         let (id, name): (_, ControllerName) = (ControllerId(1), "a".parse().unwrap());
         // Nothing listens on this address: a single controller connects to no other.
         let grpc = SocketAddr::from(([127, 0, 0, 1], 1));
         let member = Member { id, name: name.clone(), grpc };
+        if let Some(state) = state {
+            pontoon_consensus::seed(folder.path(), std::slice::from_ref(&member), &state).unwrap();
+        }
         let credentials = Credentials::new(identity).unwrap();
         let started = Consensus::start(ConsensusConfig {
             id,
@@ -103,6 +117,7 @@ impl Fixture {
             peers: peers.clone(),
         };
         pontoon_kit::spawn(keeper.run(shutdown.clone()));
+        let connected = ConnectedMachines::default();
         let api = Api::new(ApiParts {
             network: Network::new(name.clone(), &credentials, shutdown.clone()).0,
             name,
@@ -110,7 +125,7 @@ impl Fixture {
             uses: TokenUses::default(),
             failures: Failures::default(),
             audit: AuditLog::open(folder.path(), "a".parse().unwrap()).unwrap(),
-            cluster: Cluster::new(&consensus, sealing),
+            cluster: Cluster::new(&consensus, sealing, connected.clone()),
             leadership: consensus.leadership(),
             members: Members {
                 own: config_name,
@@ -127,7 +142,7 @@ impl Fixture {
             store,
             logs: Logs::new(AgentDirectory::default(), peers.clone()),
             terminals: Terminals::new(AgentDirectory::default(), peers.clone()),
-            connected: ConnectedMachines::default(),
+            connected,
             requests: RequestStats::default(),
             usage: UsageReports::default(),
             history: History::new(folder.path()),
@@ -340,11 +355,11 @@ impl Fixture {
             privileged: true,
             ..HostFacts::default()
         };
-        self.api
-            .cluster
-            .propose(Key::none(), command::DescribeHost { host: parsed(name), incarnation, facts })
-            .await
-            .unwrap();
+        let mut describe = command::DescribeHost { host: parsed(name), incarnation, facts };
+        if self.state().feature_level() == pontoon_core::level::FACTS {
+            describe.facts.instance = None;
+        }
+        self.api.cluster.propose(Key::none(), describe).await.unwrap();
     }
 
     /// Creates a token; returns its id and text.

@@ -671,7 +671,7 @@ impl Parts {
             history: self.history.clone(),
             tails: self.tails.clone(),
             consensus: self.consensus.clone(),
-            cluster: Cluster::new(&self.consensus, self.sealing.clone()),
+            cluster: Cluster::new(&self.consensus, self.sealing.clone(), self.connected.clone()),
             leadership: self.consensus.leadership(),
             store: self.store.clone(),
             fetcher: self.fetcher.clone(),

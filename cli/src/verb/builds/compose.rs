@@ -2,11 +2,10 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail};
+use pontoon_api::call;
 use pontoon_api::query::DeployProjectQuery;
-use pontoon_api::{Status, call};
 use pontoon_model::{Grant, ProjectName};
 use pontoon_source::compose::{self, Options, Service, Values};
 use pontoon_source::packed::secret_warning;
@@ -15,17 +14,12 @@ use serde_json::json;
 use super::deploy::DeployArgs;
 use super::project::follow;
 use crate::args::Format;
-use crate::client::Client;
+use crate::client::released;
 use crate::compose::Disk;
 use crate::error::Usage;
 use crate::output::{self, table};
 use crate::progress::{Progress, size};
 use crate::session::Session;
-
-/// The feature level of projects.
-const NEEDED_LEVEL: u32 = 5;
-/// A new cluster reaches its feature level within this time.
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A compose file on this machine.
 struct Local {
@@ -85,25 +79,12 @@ fn refused(path: &Path) -> String {
     format!("{} cannot be deployed, and nothing was changed", path.display())
 }
 
-/// Controllers of an earlier version would only answer that they do not know the path.
-async fn check_level(client: &Client) -> anyhow::Result<()> {
-    let deadline = Instant::now() + LEVEL_TIMEOUT;
-    // If the token may not read the status, the deploy itself finds out.
-    while let Ok(Status { feature_level: now @ ..NEEDED_LEVEL, .. }) = client.send(call::show_status()).await {
-        ensure!(
-            Instant::now() < deadline,
-            "nothing was changed: a compose file needs feature level {NEEDED_LEVEL}, but the cluster is at {now}. Upgrade all \
-             controllers, then run `pontoon upgrade --finalize`"
-        );
-        tokio::time::sleep(LEVEL_TIMEOUT / 10).await;
-    }
-    Ok(())
-}
-
 pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
     let local = Local::open(&args)?;
-    check_level(&session.client).await?;
     let stored = match session.client.send(call::show_project_env(&local.name)).await {
+        Err(error) if released::lacks_endpoint(&error) => {
+            bail!("nothing was changed: the controller is too old for compose files; run `pontoon upgrade` first")
+        }
         // A token that only deploys cannot read them. The controller fills them in all the same.
         Err(error) if error.is_not_found() || error.code() == Some(pontoon_api::ErrorCode::Forbidden) => Values::new(),
         found => found?,

@@ -275,6 +275,13 @@ impl State {
         }
     }
 
+    /// A copy whose feature level is at least `level`, to try commands on before the real one rises.
+    pub fn at_level(&self, level: u32) -> Self {
+        let mut trial = self.clone();
+        trial.header.feature_level = self.header.feature_level.max(level);
+        trial
+    }
+
     /// Raises the level by one only, so that no level is skipped that some member cannot read.
     fn raise_feature_level(&mut self, to: u32) -> Outcome {
         let now = self.header.feature_level;

@@ -6,6 +6,7 @@ use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::accounts::sign_in::INVITATION_PAGE;
 use pontoon_api::accounts::{self as api, Invitation, InviteUser, LinkOptions, ResetUser};
+use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::query::RemoveUserQuery;
 use pontoon_core::command::{ChangeUser, UserChange};
 use pontoon_core::{State, level};
@@ -54,15 +55,11 @@ pub(crate) async fn invite(
     Json(body): Json<InviteUser>,
 ) -> ApiResult<Applied<Invitation>> {
     let InviteUser { email, roles, link } = body;
-    if cluster
-        .newest_state()
-        .await?
-        .user(&email)
-        .is_some_and(|user| !user.can_sign_in() && !roles.includes(&user.roles))
-    {
-        cluster.require_level(level::FRESH_INVITATIONS, "an invitation with fewer roles than the one before").await?;
-    }
-    make_link(&cluster, &caller, email, link, |invitation, ttl| UserChange::Invite { invitation, ttl, roles }).await
+    let state = cluster.newest_state().await?;
+    let takes_roles = state.user(&email).is_some_and(|user| !user.can_sign_in() && !roles.includes(&user.roles));
+    let key = if takes_roles { Key::none().raising(EarlyRaise::InviteAgain) } else { Key::none() };
+    make_link(&cluster, &caller, key, email, link, |invitation, ttl| UserChange::Invite { invitation, ttl, roles })
+        .await
 }
 
 pub(crate) async fn reset(
@@ -71,12 +68,14 @@ pub(crate) async fn reset(
     Path(email): Path<Email>,
     Json(ResetUser { totp, link }): Json<ResetUser>,
 ) -> ApiResult<Applied<Invitation>> {
-    make_link(&api.cluster, &caller, email, link, |invitation, ttl| UserChange::Reset { invitation, ttl, totp }).await
+    let change = |invitation, ttl| UserChange::Reset { invitation, ttl, totp };
+    make_link(&api.cluster, &caller, Key::none(), email, link, change).await
 }
 
 async fn make_link(
     cluster: &Cluster,
     caller: &Caller,
+    key: Key,
     email: Email,
     options: LinkOptions,
     change: impl FnOnce(Digest, Duration) -> UserChange,
@@ -86,7 +85,7 @@ async fn make_link(
     let server = options.mail.then(|| smtp_server(cluster, &state)).transpose()?;
     let (code, ttl) = (new_secret(), options.ttl_seconds.map_or(LINK_LIFE, Duration::from_secs));
     let command = ChangeUser { email: email.clone(), change: change(Digest::of(code.as_bytes()), ttl) };
-    let (_, index) = cluster.propose(Key::none().sent_by(caller), command).await?;
+    let (_, index) = cluster.propose(key.sent_by(caller), command).await?;
     let address = state.edge().dashboard().map(ToString::to_string).unwrap_or_default();
     let (link, mut mail_error) = (format!("{address}{INVITATION_PAGE}?code={code}"), None);
     if let Some(server) = server {

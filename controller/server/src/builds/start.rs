@@ -1,6 +1,7 @@
 //! Starts builds: checks a stored source against its app, and makes the command.
 
 use pontoon_api::apps::side_release::SetSideRelease;
+use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::manifest::{default_size, initial_scale};
 use pontoon_api::{PreviewSettings, StartBuild};
 use pontoon_core::command::{self, BuildSource};
@@ -47,14 +48,22 @@ impl Builder {
     pub(crate) async fn start(
         &self,
         caller: &Caller,
-        key: Key,
+        mut key: Key,
         app: &AppName,
         wanted: StartBuild,
     ) -> ApiResult<Applied<BuildId>> {
         let cluster = &self.cluster;
         let state = cluster.feed.snapshot();
         caller.check_change(&state, app)?;
-        let (source, detected) = self.check(&state, app, &wanted).await?;
+        let (source, files, mut detected) = self.check(&state, app, &wanted).await?;
+        let raise = EarlyRaise::DeployWithRuntime;
+        if raise.applies_at(state.feature_level())
+            && wanted.preview.is_none()
+            && is_only_detected_anew(&files, &detected)
+        {
+            key = key.raising(raise);
+            fit_to_cluster(&state.at_level(raise.needed_level()), &mut detected)?;
+        }
         let beside =
             wanted.beside.map(|SetSideRelease { share, servos: count }| command::RunSideRelease { share, count });
         if wanted.preview.is_some() && beside.is_none_or(|beside| beside.share > 0) {
@@ -83,13 +92,18 @@ impl Builder {
 
     /// The command that builds a stored source, for an operation to propose with others. `state` has the app.
     pub(crate) async fn command(&self, state: &State, app: &AppName, source: Digest) -> ApiResult<BuildSource> {
-        let (source, mut detected) = self.check(state, app, &StartBuild::of(source)).await?;
+        let (source, _, mut detected) = self.check(state, app, &StartBuild::of(source)).await?;
         detected.settings.generated_env = variables::generate(&self.cluster, state, app, &detected.manifest)?;
         Ok(build_command(app, source, detected, None))
     }
 
     /// Checks that the source suits the app, and stores it on a majority of the controllers.
-    async fn check(&self, state: &State, app: &AppName, wanted: &StartBuild) -> ApiResult<(BlobRef, Detected)> {
+    async fn check(
+        &self,
+        state: &State,
+        app: &AppName,
+        wanted: &StartBuild,
+    ) -> ApiResult<(BlobRef, Inspection, Detected)> {
         find_app(state, app)?;
         self.fetcher.ensure(&wanted.source).await?;
         let size = self.store.size(&wanted.source).await.ok_or(BlobError::Missing { digest: wanted.source })?;
@@ -108,8 +122,20 @@ impl Builder {
         add_scaling(state, app, &mut detected)?;
         // Replicated again after the upload, because a controller may have deleted the source since.
         self.replicator.replicate(source).await?;
-        Ok((source, detected))
+        Ok((source, files, detected))
     }
+}
+
+/// Whether version 0.1 deployed such a source, which asks for nothing new, but gets settings from today's detection.
+fn is_only_detected_anew(files: &Inspection, detected: &Detected) -> bool {
+    let Detected { settings, manifest, builder, .. } = detected;
+    let none = ReleaseSettings::default();
+    let asked_for = ReleaseSettings { runtime: None, builder: None, build_env: Default::default(), ..settings.clone() };
+    let is_plain = asked_for == none && manifest.build.packages.is_empty() && builder.name() != "image";
+    let was_deployable = builder.language() != model::Language::Procfile
+        || !manifest.processes.is_empty()
+        || ["Procfile", "requirements.txt", "package.json", "index.html"].iter().any(|name| files.has_file(name));
+    *settings != none && is_plain && was_deployable
 }
 
 /// Adds what the request says about the release.

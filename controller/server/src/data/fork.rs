@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pontoon_core::level;
+use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_core::operations::steps::{self, NewService};
 use pontoon_model::CollectMap;
 use pontoon_model::operations::{Author, Step};
@@ -27,9 +27,6 @@ pub(crate) async fn attach(
     if state.attachments(preview, copy).is_ok() {
         return Ok(());
     }
-    if state.feature_level() < level::OPERATIONS {
-        return Err(ApiError::unavailable(level::refusal("a fork", level::OPERATIONS)));
-    }
     if let Some(running) = state.running_operations().find(|operation| operation.plan.app.as_ref() == Some(copy)) {
         return cluster.until_succeeded(running.id, TIMEOUT).await;
     }
@@ -42,6 +39,13 @@ pub(crate) async fn attach(
         ..NewService::default()
     };
     let plan = steps::create_service(copy, find_app(&state, copy)?.project_name(), new, Author::Cluster);
-    let started = cluster.start_operation(Key::none(), plan, None).await?;
+    let raise = EarlyRaise::ForkForPreview;
+    let started = match cluster.start_operation(Key::none().raising(raise), plan, None).await {
+        // So the commit is tried again, until the last machine is upgraded.
+        Err(error) if raise.applies_at(state.feature_level()) => {
+            return Err(ApiError::unavailable(error.into_detail().message));
+        }
+        started => started?,
+    };
     cluster.until_succeeded(started.body.id, TIMEOUT).await
 }

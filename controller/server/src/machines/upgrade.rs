@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
+use pontoon_api::machines::early_raise;
 use pontoon_api::states::{ControllerRole, Role};
 use pontoon_api::{Changed, Controller, RunningVersion, Upgrade};
 use pontoon_core::{Reply, State, level};
@@ -10,7 +11,6 @@ use pontoon_model::{CollectMap, HostState, MachineRole};
 
 use super::controllers;
 use super::problems::controllers::{MAX_LAG, MIN_FREE_DISK, how_to_fix, is_voter};
-use crate::peers::connected_all;
 use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::ApiResult;
@@ -24,10 +24,9 @@ const RELEASE_KEY_FILES: [&str; 2] = ["/usr/share/pontoon/release.pub", "/usr/lo
 type Versions = BTreeMap<(MachineRole, String), Option<String>>;
 
 pub(crate) async fn check(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Upgrade> {
-    let others = api.members.peers.others();
-    let (rows, connected) = tokio::join!(controllers::rows(&api, &state), connected_all(api.consensus.id(), &others));
-    let machines = connected.into_iter().chain([api.connected.list()]).flat_map(|reply| reply.machines);
-    let connected: Versions = machines.map(|machine| ((machine.role, machine.name), machine.version)).collect_map();
+    let (rows, machines) = tokio::join!(controllers::rows(&api, &state), api.cluster.connected_machines());
+    let connected: Versions =
+        machines.into_iter().map(|machine| ((machine.role, machine.name), machine.version)).collect_map();
     Json(Upgrade { release_key: release_key(), ..upgrade(&state, rows, &connected) })
 }
 
@@ -144,6 +143,7 @@ fn warnings(state: &State, controllers: &[Controller]) -> Vec<String> {
             false => format!("{stays} is held back by {}, and {}", names.join(", "), level::WHEN_IT_RISES),
         });
     }
+    found.extend(early_raise::warning(state.feature_level()));
     let silent = state.hosts_that_belong().filter(|host| host.state != HostState::Up);
     found.extend(silent.map(|host| {
         format!("host {} in {} sends no heartbeats: its agent cannot be upgraded now", host.name, host.site)

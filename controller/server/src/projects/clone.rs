@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::extract::State as Context;
+use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::projects::{CloneProject, ClonedProject};
 use pontoon_core::State;
 use pontoon_core::command::{CreateProject, ProjectCopy};
@@ -47,7 +48,8 @@ async fn start(
     CloneProject { to, with_data, .. }: &CloneProject,
 ) -> ApiResult<Applied<ClonedProject>> {
     caller.check_admin("")?;
-    let state = cluster.state_for_operation().await?;
+    let key = key.raising(EarlyRaise::CloneProject);
+    let state = cluster.state_for(key).await?;
     let cloned = plan(&state, of, to, *with_data)?;
     let mut apps = BTreeMap::new();
     for (old, new) in &cloned.apps {

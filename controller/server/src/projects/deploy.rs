@@ -6,6 +6,7 @@ use std::io::BufWriter;
 use pontoon_api::Changed;
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::data::services::CreateService;
+use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::projects::{PlannedService, ProjectPlan};
 use pontoon_core::operations::steps;
 use pontoon_core::{State, command, level};
@@ -64,7 +65,11 @@ pub(super) struct Source {
 pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: bool) -> ApiResult<Applied<ProjectPlan>> {
     check_scopes(caller, &api.cluster.feed.snapshot(), &wanted.project)?;
     let (wanted, sources, files) = pack(api, wanted).await?;
-    let state = api.cluster.state_to_seal_by().await?;
+    let newest = api.cluster.newest_state().await?;
+    let new_database = wanted.postgres.as_ref().filter(|postgres| newest.project_of(&postgres.app).is_none());
+    let raise = if new_database.is_some() { EarlyRaise::ReplicatedTemplate } else { EarlyRaise::DeployCompose };
+    let key = Key::none().sent_by(caller).raising(raise);
+    let state = api.cluster.state_for(key).await?;
     let plan = Plan::new(&api.cluster, &state, &wanted, &sources)?;
     let mut body = describe(&state, &wanted, &plan);
     body.notes.extend(plan::notes_of_walls(&state, &wanted, &sources));
@@ -76,7 +81,6 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
                 .filter_map(|service| pontoon_api::observability::usage::UnkeptFiles::warning(&unkept, &service.app)),
         );
     }
-    let new_database = wanted.postgres.as_ref().filter(|postgres| state.project_of(&postgres.app).is_none());
     if let Some(postgres) = new_database {
         services::create::check_new(&state, &database(postgres)).map_err(|error| not_replaced(postgres, error))?;
     }
@@ -98,7 +102,6 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
     if let Some(postgres) = new_database {
         let project = state.project(&wanted.project.name).map(|known| known.name.clone());
         let service = CreateService { project, ..database(postgres) };
-        api.cluster.require_level(level::OPERATIONS, "a replicated database").await?;
         let commands = services::create::commands(&Builder::of(api), caller, &state, &service).await;
         first = commands.map_err(|error| not_replaced(postgres, error))?;
     }
@@ -112,8 +115,7 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
         let commands = first.iter().cloned().chain([deploy.into()]).collect();
         Ok(command::StartOperation { plan: operation, commands: Some(commands) }.into())
     };
-    let Applied { index, body: changed } =
-        api.cluster.propose_sealed(Key::none().sent_by(caller), command).await?.into();
+    let Applied { index, body: changed } = api.cluster.propose_sealed(key, command).await?.into();
     let Changed { operation, .. } = changed;
     Ok(Applied { index, body: ProjectPlan { deploy: Some(index), operation, ..body } })
 }

@@ -54,6 +54,12 @@ impl Cluster {
             Vec::from_iter(prefix.map(|command| KeyedCommand { key: self.proposer.fresh_key(), command }));
         let added = stamped.len();
         stamped.extend((0..).zip(commands).map(stamp));
+        if let Some(raise) = key.raise
+            && self.feed.look(State::feature_level) < raise.needed_level()
+        {
+            // Boxed because it is rare, and would make the future of every change larger.
+            Box::pin(self.raise_for(raise, &stamped)).await?;
+        }
         let (mut outcomes, index) = self.proposer.propose_stamped(stamped).await?;
         outcomes.drain(..added);
         Ok((outcomes, index))

@@ -15,6 +15,7 @@ use pontoon_api::{Endpoint, ErrorCode, Needs};
 use super::caller::{Caller, missing_caller};
 use super::extract::{discard_body, fingerprint};
 use super::index_header::INDEX_HEADER;
+use super::levels::reporting_raise;
 use super::{Api, controllers_header};
 use crate::audit::ChangeRequest;
 
@@ -116,9 +117,10 @@ where
                     false => Ok(()),
                 });
             let mut answer = match allowed.and_then(|()| permit()) {
-                Ok(_permit) if !self.changes || self.is_upload => (self.handler)(request, state).await,
+                Ok(_permit) if !self.changes => (self.handler)(request, state).await,
+                Ok(_permit) if self.is_upload => reporting_raise((self.handler)(request, state)).await,
                 Ok(_permit) => match fingerprint(request, &caller).await {
-                    Ok(request) => (self.handler)(request, state).await,
+                    Ok(request) => reporting_raise((self.handler)(request, state)).await,
                     Err(refusal) => refusal.into_response(),
                 },
                 Err(refusal) => {

@@ -15,6 +15,7 @@ mod git_client;
 pub(crate) mod guard;
 pub(crate) mod index_header;
 pub(crate) mod large_response;
+mod levels;
 mod limits;
 pub(crate) mod operation;
 pub(crate) mod paging;

@@ -15,9 +15,6 @@ use crate::sealing::{SealError, WithToken};
 /// and a round trip to all controllers.
 const FIRST_KEY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long to wait for the feature level. A new or just upgraded cluster raises it within seconds.
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(8);
-
 /// Number of tries if the sealing key is replaced at the same time.
 const TRIES: usize = 3;
 
@@ -31,7 +28,7 @@ impl Cluster {
         let mut tries = 0;
         loop {
             tries += 1;
-            let state = self.state_to_seal_by().await?;
+            let state = self.state_for(key).await?;
             match self.propose(key, make(&state)?).await {
                 // The key was replaced meanwhile. Not tried again with an idempotency key, which would get the same
                 // answer.
@@ -47,19 +44,6 @@ impl Cluster {
             self.require_level(level::TOKENS_WITH_SECRETS, "storing a token").await?;
         }
         Ok(value.to_text())
-    }
-
-    /// Waits a little for the feature level that `what` needs.
-    pub(crate) async fn require_level(&self, level: u32, what: &str) -> ApiResult<()> {
-        let mut feed = self.feed.clone();
-        let rising = async {
-            while feed.look(State::feature_level) < level {
-                feed.changed().await;
-            }
-        };
-        let refused =
-            |_| ApiError::conflict(format!("{}. Nothing was changed", pontoon_core::level::refusal(what, level)));
-        timeout(LEVEL_TIMEOUT, rising).await.map_err(refused)
     }
 
     /// A state with every change that was acknowledged before, and with the key to seal with. There is no key while

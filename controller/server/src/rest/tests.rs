@@ -1,5 +1,6 @@
 //! Tests what all endpoints have in common: errors, retries, consistency levels and overload.
 
+mod levels;
 mod serving;
 
 use axum::body::Body;

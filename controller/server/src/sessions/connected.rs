@@ -26,7 +26,7 @@ struct Session {
 
 impl ConnectedMachines {
     /// Registers a session until the guard is dropped. A newer session of the same machine replaces it.
-    pub(super) fn register(&self, role: MachineRole, name: &str, version: Option<String>, level: u32) -> SessionGuard {
+    pub(crate) fn register(&self, role: MachineRole, name: &str, version: Option<String>, level: u32) -> SessionGuard {
         let version = version.filter(|version| (1..=MAX_VERSION).contains(&version.len()));
         let (epoch, key) = (rand::random(), (role, name.to_owned()));
         self.lock().insert(key.clone(), Session { epoch, version, level, dns_problem: None });
@@ -66,7 +66,7 @@ impl ConnectedMachines {
 
 /// Unregisters the session when dropped.
 #[derive(Debug)]
-pub(super) struct SessionGuard {
+pub(crate) struct SessionGuard {
     connected: ConnectedMachines,
     key: (MachineRole, String),
     epoch: u64,

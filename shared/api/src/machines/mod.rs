@@ -2,6 +2,7 @@
 
 pub mod balancers;
 pub mod controllers;
+pub mod early_raise;
 pub mod hosts;
 pub mod network;
 pub mod trust;

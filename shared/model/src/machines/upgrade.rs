@@ -13,6 +13,8 @@ pub struct Installation {
     pub program: String,
     /// The same for all roles of a machine.
     pub machine: String,
+    /// The newest feature level that its previous version reads, if that is known.
+    pub previous_level: Option<u32>,
     /// Of the last upgrade through its agent.
     pub upgrade: Option<UpgradeState>,
     /// Why that has failed, if it is known.
@@ -25,12 +27,12 @@ impl Installation {
 
     /// From what the script prints for `about`.
     pub fn parse(about: &str) -> Option<Self> {
-        let [architecture, kind, program, machine] = about.split_whitespace().collect::<Vec<_>>()[..] else {
-            return None;
-        };
+        let words = Vec::from_iter(about.split_whitespace());
+        let (&[architecture, kind, program, machine], rest) = words.split_first_chunk::<4>()?;
+        let previous_level = rest.first().map(|level| level.parse()).transpose().ok()?;
         let kind = [InstallKind::Program, InstallKind::Package].into_iter().find(|one| one.word() == kind)?;
         let [architecture, program, machine] = [architecture, program, machine].map(str::to_owned);
-        Some(Self { architecture, kind, program, machine, upgrade: None, error: None })
+        Some(Self { architecture, kind, program, machine, previous_level, upgrade: None, error: None })
     }
 }
 

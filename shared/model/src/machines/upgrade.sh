@@ -1,7 +1,8 @@
 # shellcheck shell=sh
 # Run by `pontoon upgrade` on each machine, as root: over SSH, or by its agent.
 #
-# about ROLE                      prints the architecture, who installed the program, its path, and a name for the machine
+# about ROLE                      prints the architecture, who installed the program, its path, a name for the machine,
+#                                 and the feature level of the former program if that runs
 # install program|package PATH    replaces the program with that from stdin; the former stays beside it
 # swap PATH                       exchanges the program and the former one
 # restart PATH                    restarts the roles that run another program
@@ -21,6 +22,24 @@ restart_roles() { # PATH
         if [ $role = balancer ]; then how=reload-or-restart; else how=restart; fi
         systemctl $how $unit || { journalctl --quiet --no-pager --output cat --lines 5 --unit $unit >&2; exit 1; }
     done
+}
+
+level_of() { # PROGRAM
+    case $(timeout 5 "$1" --version) in
+    # These all call themselves 0.1.0, but each has more commands.
+    "pontoon 0."*)
+        level=3
+        ! timeout 5 "$1" service --help >/dev/null || level=4
+        ! timeout 5 "$1" project --help >/dev/null || level=5
+        echo $level
+        ;;
+    "pontoon "*)
+        said=$(timeout 5 "$1" version --output json) || return 0
+        level=$(echo "$said" | sed -n "s/.*feature_level[^0-9]*\([0-9]*\).*/\1/p")
+        # Only 1.0 names none.
+        echo "${level:-6}"
+        ;;
+    esac
 }
 
 state() { echo "$1" >state.new && mv state.new state; }
@@ -52,7 +71,8 @@ about)
     [ -n "$path" ] || { echo "systemd has no service pontoon-$2" >&2; exit 1; }
     kind=program
     ! dpkg -S "$path" >/dev/null 2>&1 || kind=package
-    echo "$(uname -m) $kind $path $(uname -n)-$(cat /etc/machine-id)"
+    previous=$(level_of "$path.previous" </dev/null 2>/dev/null)
+    echo "$(uname -m) $kind $path $(uname -n)-$(cat /etc/machine-id) $previous"
     ;;
 install)
     folder=$(mktemp -d /var/tmp/pontoon.XXXXXX)

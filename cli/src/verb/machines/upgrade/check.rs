@@ -1,6 +1,6 @@
 //! `pontoon upgrade --check`: what prevents an upgrade of Pontoon itself, and what upgrading to this version would do.
 
-use pontoon_api::{RunningVersion, Upgrade, call};
+use pontoon_api::{RunningVersion, Upgrade};
 use pontoon_model::{NEWEST_LEVEL, version};
 
 use crate::output::{self, or_none, table};
@@ -8,7 +8,7 @@ use crate::session::Session;
 
 /// Prints the result; the exit code is 1 if there are obstacles.
 pub(super) async fn run(session: &Session) -> anyhow::Result<u8> {
-    let mut upgrade = session.client.send(call::check_upgrade()).await?;
+    let mut upgrade = super::level::check(&session.client).await?;
     upgrade.obstacles.extend(too_old(upgrade.feature_level, NEWEST_LEVEL));
     output::print(session.format, &upgrade, |upgrade| show(upgrade, &version::with_commit(), NEWEST_LEVEL))?;
     Ok(u8::from(!upgrade.obstacles.is_empty()))

@@ -1,10 +1,39 @@
-//! The last step of an upgrade: the feature level rises.
+//! The feature level in an upgrade: what raises it, and whether there is a way back.
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
+use pontoon_api::machines::early_raise;
 use pontoon_api::{Upgrade, call};
 
+use crate::client::Client;
 use crate::output;
 use crate::session::Session;
+
+/// The cluster's own check, with the warning that controllers cannot give before they are upgraded.
+pub(super) async fn check(client: &Client) -> anyhow::Result<Upgrade> {
+    let mut upgrade = client.send(call::check_upgrade()).await?;
+    if let Some(warning) = early_raise::warning(upgrade.feature_level)
+        && !upgrade.warnings.contains(&warning)
+    {
+        upgrade.warnings.push(warning);
+    }
+    Ok(upgrade)
+}
+
+/// `previous` has each machine's name, and the level that its previous version reads, if that is known.
+pub(super) fn check_way_back<'a>(
+    now: u32,
+    previous: impl Iterator<Item = (&'a str, Option<u32>)>,
+) -> anyhow::Result<()> {
+    let too_old = previous.filter(|(_, level)| level.is_some_and(|level| level < now));
+    let names = Vec::from_iter(too_old.map(|(name, _)| name));
+    ensure!(
+        names.is_empty(),
+        "nothing was changed: the feature level has risen to {now}, which the previous version of {} cannot read. \
+         To run that version again, restore a backup from before the upgrade with it",
+        names.join(", ")
+    );
+    Ok(())
+}
 
 pub(super) async fn finalize(session: &Session) -> anyhow::Result<()> {
     let before = session.client.send(call::check_upgrade()).await?.feature_level;
@@ -29,8 +58,45 @@ pub(super) fn pending(cluster: &Upgrade) -> Option<String> {
     let (now, supported) = (cluster.feature_level, cluster.running.iter().filter_map(|one| one.feature_level).min()?);
     (supported > now).then(|| {
         format!(
-            "For a day, `pontoon upgrade --back` can undo this, and what needs feature level {supported} is refused; \
-             the changelog lists it. `pontoon upgrade --finalize` ends that day now."
+            "Until the feature level rises, in a day, `pontoon upgrade --back` can return to a version that reads \
+             level {now}, and new features wait. `pontoon upgrade --finalize` raises it to {supported} now."
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_machine_goes_back_to_a_version_below_the_clusters_level() {
+        let previous = [("north", Some(5)), ("east", Some(6)), ("west", None)];
+        check_way_back(5, previous.into_iter()).unwrap();
+        let refused = check_way_back(6, previous.into_iter()).unwrap_err().to_string();
+        assert!(refused.contains("risen to 6, which the previous version of north cannot read"), "{refused}");
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_machine_finds_the_level_of_its_previous_version() {
+        use pontoon_model::Installation;
+
+        let folder = tempfile::tempdir().unwrap();
+        let machine = r#"printf '#!/bin/sh\n%s\n' "$PREVIOUS" >pontoon.previous; chmod +x pontoon.previous
+            systemctl() { echo "{ path=./pontoon ; }"; }; dpkg() { false; }"#;
+        let script = format!("{machine}\n{}", Installation::SCRIPT);
+        for (previous, level) in [
+            ("[ $1 = --version ] && echo pontoon 0.1.0", Some(3)),
+            ("[ $1 != project ] && echo pontoon 0.1.0", Some(4)),
+            ("echo pontoon 0.1.0", Some(5)),
+            ("echo pontoon 1.0.0", Some(6)),
+            (r#"[ $1 = version ] && echo '"feature_level": 12,' || echo pontoon 1.6.0"#, Some(12)),
+            ("exit 1", None),
+        ] {
+            let mut shell = std::process::Command::new("sh");
+            shell.args(["-c", &script, "sh", "about", "agent"]).env("PREVIOUS", previous).current_dir(folder.path());
+            let about = String::from_utf8(shell.output().unwrap().stdout).unwrap();
+            assert_eq!(Installation::parse(&about).unwrap().previous_level, level, "{previous}");
+        }
+    }
 }

@@ -57,7 +57,7 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
     if ssh::is_dev_cluster(&controllers) {
         bail!("`pontoon dev` has no machines to upgrade; stop it with Ctrl-C, and start it with the other binary");
     }
-    let before = client.send(call::check_upgrade()).await?;
+    let before = level::check(client).await?;
     let offer = match url {
         Some(url) => Some(Offer::open(&url, &before).await?),
         None => None,
@@ -72,6 +72,10 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
     }
     let hosts = client.send(call::list_hosts()).await?;
     let mut machines = survey(client, &args.ssh, &hosts, in_order(&controllers, &before)).await?;
+    if args.back && !args.force {
+        let previous = machines.iter().map(|machine| (machine.name.as_str(), machine.installed.previous_level));
+        level::check_way_back(before.feature_level, previous)?;
+    }
     for Machine { name, installed, release, .. } in machines.iter_mut().filter(|_| !args.back) {
         *release = Some(match &offer {
             Some(offer) => offer.download(installed).await.context("nothing was changed")?,

@@ -58,6 +58,14 @@ impl Replicas {
         }
     }
 
+    /// Two members are a new feature, so they must not raise the level with the command that asks for them.
+    pub(super) async fn require_level(self, cluster: &Cluster) -> ApiResult<()> {
+        if self.layout().is_none_or(|layout| layout == Layout::Three) {
+            return Ok(());
+        }
+        cluster.require_level(pontoon_core::level::TWO_MEMBERS, "PostgreSQL with 2 replicas").await
+    }
+
     pub(super) fn layout(self) -> Option<Layout> {
         if let Self::Members(layout) = self { Some(layout) } else { None }
     }
@@ -83,6 +91,7 @@ pub(crate) async fn set_replicas(
         return Ok(Applied { index, body: ReplicasSet { deployment, ..ReplicasSet::default() } });
     };
     let replicas = Replicas::of(&service.kind, &body)?;
+    replicas.require_level(&api.cluster).await?;
     let set = command::SetReplicated::new(app.clone(), replicas.layout());
     let replicated = set.replicated;
     let first = if replicas.of_volumes() != volume_replica::wanted(&state, &app) && !replicated {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use pontoon_api::SetScale;
 use pontoon_api::data::replication::SetReplicas;
 use pontoon_api::data::services::{AttachTo, ChangeLinks, CreateService, ForkedData, Kind};
+use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
 use pontoon_core::command::{self, StepCommand};
@@ -35,7 +36,9 @@ use crate::rest::params::find_app;
 const MAX_PASSWORD: usize = 100;
 
 pub(super) async fn start(builder: &Builder, caller: &Caller, key: Key, body: &CreateService) -> ApiResult<Started> {
-    let state = builder.cluster.state_for_operation().await?;
+    replicas_of(body)?.require_level(&builder.cluster).await?;
+    let key = key.raising(early_raise_of(body));
+    let state = builder.cluster.state_for(key).await?;
     if let Some(started) = started_before(&state, key)? {
         return Ok(started);
     }
@@ -53,6 +56,16 @@ pub(super) async fn start(builder: &Builder, caller: &Caller, key: Key, body: &C
     let project = project.unwrap_or_else(ProjectName::of_other_apps);
     let plan = steps::create_service(&body.name, project, new, caller.as_author());
     builder.cluster.start_operation(key, plan, Some(commands)).await
+}
+
+/// Version 0.2 created only plain services and standbys.
+fn early_raise_of(body: &CreateService) -> EarlyRaise {
+    let is_copy = body.like.is_some() || body.data.is_some();
+    let has_replicas = body.replicas.is_some_and(|count| count > 1);
+    if is_copy || has_replicas || body.project.is_some() || !body.extensions.is_empty() {
+        return EarlyRaise::ForkService;
+    }
+    EarlyRaise::CreateService
 }
 
 /// The project of the new service, if the caller may create it there. `None` is `default`.

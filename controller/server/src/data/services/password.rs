@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
 use pontoon_core::command::{ChangeEnv, StepCommand};
@@ -29,7 +30,8 @@ pub(super) async fn start(
     name: &AppName,
     keep_old: bool,
 ) -> ApiResult<Started> {
-    let state = cluster.state_for_operation().await?;
+    let key = key.raising(EarlyRaise::RotatePassword);
+    let state = cluster.state_for(key).await?;
     if let Some(started) = started_before(&state, key)? {
         return Ok(started);
     }

@@ -1,6 +1,7 @@
 //! Updates a service to the current built-in recipe. Its release is deployed like any other.
 
 use pontoon_api::data::services::{Kind, UpdateService};
+use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_core::State;
 use pontoon_core::command::{StageEnv, StepCommand};
 use pontoon_core::operations::steps;
@@ -30,7 +31,8 @@ pub(crate) struct Update<'a> {
 
 pub(crate) async fn start(builder: &Builder, caller: &Caller, key: Key, update: Update<'_>) -> ApiResult<Started> {
     let Update { service, how, replica, mut first } = update;
-    let state = builder.cluster.state_for_operation().await?;
+    let key = key.raising(EarlyRaise::UpdateService);
+    let state = builder.cluster.state_for(key).await?;
     if let Some(started) = started_before(&state, key)? {
         return Ok(started);
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pontoon_api::Changed;
+use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_core::State;
 use pontoon_core::command::{ForgetLeftover, StartVolumeTask};
 use pontoon_core::data::volumes::{self, Disposal};
@@ -54,6 +55,8 @@ pub(super) async fn start(
     action: VolumeAction,
 ) -> ApiResult<Applied<Changed>> {
     let state = cluster.feed.snapshot();
+    let is_lossless_failover = action == VolumeAction::Failover { lossless: true };
+    let key = if is_lossless_failover { key.raising(EarlyRaise::PromoteStandby) } else { key };
     let plan = steps::volume_task(&state, &app, action.clone(), caller.as_author());
     cluster.change(key, as_operation(&state, plan, StartVolumeTask::new(app, action).into())).await
 }

@@ -7,6 +7,7 @@
 use axum::extract::{FromRef, FromRequestParts, Request};
 use http::request::Parts;
 use pontoon_api::access::permissions::REVISION_HEADER;
+use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_core::State;
 use pontoon_core::level::SCOPED_KEYS;
 use pontoon_model::{Digest, IdempotencyKey};
@@ -50,12 +51,18 @@ pub(crate) struct Key {
     pub(in crate::rest) sender: Option<pontoon_model::TokenId>,
     /// What the changed settings must still have.
     pub(in crate::rest) revision: Option<Digest>,
+    pub(in crate::rest) raise: Option<EarlyRaise>,
 }
 
 impl Key {
     /// For changes that a retry may repeat.
     pub(crate) fn none() -> Self {
-        Self { given: None, sender: None, revision: None }
+        Self { given: None, sender: None, revision: None, raise: None }
+    }
+
+    /// Lets the request raise the feature level, where the cluster's previous version offered it.
+    pub(crate) fn raising(self, raise: EarlyRaise) -> Self {
+        Self { raise: Some(raise), ..self }
     }
 
     /// Releases and deployments then name the person.
