@@ -51,7 +51,8 @@ next-level: setup ## the binary as a later version would be, for the tests of up
 FROM ?= 0.3
 commit_of_0.2 := 1291371d
 commit_of_0.3 := 83b32897
-released: ## the binary of an earlier version, for the tests of upgrades: FROM=0.2 or 0.3
+commit_of_1.0 := 9fcff054
+released: ## the binary of an earlier version, for the tests of upgrades: FROM=0.2, 0.3 or 1.0
 	rm -rf $(target)/released && mkdir -p $(target)/released
 	git archive $(commit_of_$(FROM)) | tar -x -m -C $(target)/released
 	cd $(target)/released && RUSTC_WORKSPACE_WRAPPER=/usr/bin/env CARGO_TARGET_DIR=$(abspath $(target)) $(program)
@@ -84,6 +85,7 @@ torture: setup test-binaries ## faults from seeds on the whole product: SEEDS=1-
 # One after the other, and no test may be skipped.
 verify: export PONTOON_REQUIRE_DOCKER = 1
 verify: export PONTOON_REQUIRE_DISKS = 1
+verify: export PONTOON_REQUIRE_RELEASED_DATA = 1
 verify: check test test-slow sim fuzz test-compose test-arm64 torture ## all that a release needs; takes most of a day, and root
 
 sim: ## thousands of simulated clusters: PONTOON_SIM_SEEDS=how many, or PONTOON_SIM_SEED=which one to replay

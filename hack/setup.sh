@@ -24,6 +24,8 @@ readonly -a packages_of_tests=(
     "chromium chromium" # what a real browser makes of the balancer
     "pebble pebble"     # an ACME authority, and a DNS for it
     "restic restic"     # opens snapshots without Pontoon
+    "zstd zstd"         # unpacks the data of released versions
+    "openssl openssl"   # renews its certificates
     "openssh-client ssh" # for Ansible
     "python3-venv -module=ensurepip" # for ansible-core and Playwright
 )

@@ -17,6 +17,7 @@ other_languages=$(images/test.sh --list-others)
 short_jobs=(documentation second_engine registry rented_machine client_alone package images)
 for language in $other_languages; do short_jobs+=("images $language"); done
 long_jobs=(upgrades ansible_role install_machines rescue "released 0.2" "released 0.3" windows_client tutorial)
+long_jobs+=("released 1.0" "released_data 0_[12]" "released_data (0_3|1_0)")
 # The tests in the lab take minutes each, so a slice has only about two of them.
 readonly lab_shares=18
 for share in $(seq $lab_shares); do long_jobs+=("lab $share"); done
@@ -107,6 +108,10 @@ released() { # VERSION
         return
     fi
     make released FROM="$1" && make program && slow_tests "$tests"
+}
+
+released_data() { # PATTERN OF VERSIONS
+    slow_tests "test(/^released::everyday::.*_$1\$/)"
 }
 
 # ---- slices ------------------------------------------------------------------------------------------------------

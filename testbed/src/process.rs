@@ -27,8 +27,13 @@ pub struct Process {
 impl Process {
     /// Starts `pontoon ARGS`; output is appended to `log`.
     pub fn start(name: &str, args: &[&str], log: PathBuf) -> Result<Self> {
+        Self::start_with(name, args, log, Vec::new())
+    }
+
+    /// With these environment variables.
+    pub fn start_with(name: &str, args: &[&str], log: PathBuf, variables: Vec<(String, String)>) -> Result<Self> {
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let mut process = Self { name: name.to_owned(), args, log, binary: None, variables: Vec::new(), child: None };
+        let mut process = Self { name: name.to_owned(), args, log, binary: None, variables, child: None };
         process.restart()?;
         Ok(process)
     }

@@ -112,6 +112,11 @@ pub fn browser_or_skip(test: &str, tried: Result<()>) -> bool {
     or_skip(test, tried, REQUIRE_BROWSER)
 }
 
+/// Like [`can_or_skip`], for tests on the data of a released version.
+pub fn released_data_or_skip(test: &str, found: Result<()>) -> bool {
+    or_skip(test, found, "PONTOON_REQUIRE_RELEASED_DATA")
+}
+
 /// Outside its group, a Docker test could run beside a browser or too many others, and make them fail now and then.
 fn in_docker_group_or_skip(test: &str, usable: Result<()>) -> bool {
     if let Ok(group) = std::env::var("NEXTEST_TEST_GROUP") {

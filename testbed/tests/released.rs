@@ -1,5 +1,8 @@
 //! Upgrades from released versions on the lab, there and back and there again, while clients write to a database and a volume.
 
+mod everyday;
+mod stored;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -33,6 +36,11 @@ fn from_0_2() -> Result<()> {
 #[test]
 fn from_0_3() -> Result<()> {
     upgrade_from(Version { name: "0.3", commit: "83b32897", level: 5, replicates: true })
+}
+
+#[test]
+fn from_1_0() -> Result<()> {
+    upgrade_from(Version { name: "1.0", commit: "9fcff054", level: 6, replicates: true })
 }
 
 #[test]
@@ -155,8 +163,13 @@ impl World {
         lab.ok(&["deploy", &images::in_repository(ECHO).to_string_lossy()])?;
         lab.ok(&["env", "set", "PHRASE=green herons", "--app", "echo"])?;
         lab.ok(&["volume", "snapshot", "--app", Journal::NAME])?;
-        let refused = lab.run(&["maintenance-window", "set", "0 3 * * mon"])?;
-        ensure!(refused.code == 1 && refused.stderr.contains("pontoon upgrade --finalize"), "{refused:?}");
+        let window = lab.run(&["maintenance-window", "set", "0 3 * * mon"])?;
+        if version.level < 6 {
+            ensure!(window.code == 1 && window.stderr.contains("pontoon upgrade --finalize"), "{window:?}");
+        } else {
+            window.ok()?;
+            lab.ok(&["db", "fork", Database::NAME, "copy"])?;
+        }
 
         self.roll(Lab::downgrade)?;
         self.check(version.level).context("after going back")?;

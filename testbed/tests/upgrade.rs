@@ -45,7 +45,7 @@ fn write_and_read(cluster: &Cluster, at: usize, running: &[usize], value: &str) 
 }
 
 /// The newest feature level of this version; `binary::next_level` has one more.
-const LEVEL: u32 = 6;
+const LEVEL: u32 = pontoon_model::NEWEST_LEVEL;
 
 fn until_level(cluster: &Cluster, level: u32) -> Result<()> {
     until(&format!("feature level {level} at every controller"), PATIENCE, || {
