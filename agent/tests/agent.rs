@@ -224,6 +224,23 @@ async fn a_crashed_servo_is_reported_and_started_again() {
 }
 
 #[tokio::test]
+async fn an_exit_that_the_runtime_has_caused_is_told_from_a_crash() {
+    use pontoon_agent::runtime::RuntimeEvent::{Changed, Disconnected, Stopping};
+    use pontoon_model::Exit;
+
+    let scene = Scene::new("21960-21969").await;
+    scene.controller.assign(vec![scene.servo(1)], vec![]);
+    for (event, code) in [(Stopping(ServoId(1)), Exit::INTERRUPTED), (Disconnected, Exit::INTERRUPTED), (Changed, 0)] {
+        scene.controller.until_servo(1, "ready").await;
+        scene.engine.announce(event).await;
+        // As an app does that handles SIGTERM.
+        scene.engine.crash(ServoId(1), 0);
+        let report = scene.controller.until_servo(1, "exited").await;
+        assert!(matches!(&report.status, ServoStatus::Exited(exit) if exit.code == code), "{event:?}: {report:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_job_that_has_failed_is_not_started_again_unless_it_was_killed() {
     let scene = Scene::new("21990-21999").await;
     let mut jobs = vec![scene.servo(1), scene.servo(2)];

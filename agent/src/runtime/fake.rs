@@ -110,6 +110,16 @@ impl FakeRuntime {
         self.end(servo, FoundState::Ended { code: Some(code), out_of_memory: false });
     }
 
+    /// Sends an event, and returns when the agent has taken it.
+    pub async fn announce(&self, event: RuntimeEvent) {
+        let watchers = self.inner().watchers.clone();
+        for watcher in watchers {
+            // Both fail if that agent has stopped. The queue has room for one event.
+            let _ = watcher.send(event).await;
+            let _ = watcher.reserve().await;
+        }
+    }
+
     /// Simulates that somebody removed a servo with other tools, such as `docker rm`.
     pub fn vanish(&self, servo: ServoId) {
         let mut inner = self.inner();

@@ -177,6 +177,10 @@ pub struct Used {
 pub enum RuntimeEvent {
     /// A container or process of this agent has changed: list the servos again.
     Changed,
+    /// The runtime has asked a servo to stop, as Docker does with all containers when it shuts down.
+    Stopping(ServoId),
+    /// The connection to the runtime was lost, and its servos may have gone down with it.
+    Disconnected,
     /// The process of a servo has exited. Sent immediately, while the list of servos may still show it as running.
     Ended {
         servo: ServoId,

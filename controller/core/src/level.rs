@@ -166,3 +166,9 @@ pub const STABLE_END_TIME: u32 = 6;
 
 /// From this level on, serials show when a disk has gone back in time (decision 0060).
 pub const SERIALS: u32 = 7;
+
+/// From this level on an automatic rollback that fails gives the live release its settings back.
+pub const UNDONE_ROLLBACKS: u32 = 7;
+
+/// From this level on a drill also asks for an app by its name.
+pub const DRILLS_BY_NAME: u32 = 7;

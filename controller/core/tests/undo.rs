@@ -316,3 +316,33 @@ fn the_first_deployment_of_a_release_is_found_after_a_release_command_and_never_
     }
     assert_eq!((world.state.deployment(deployment), first(&world)), (None, None));
 }
+
+/// Attaches a service, and lets the servos of the new release exit while it is watched.
+fn exit_after_attaching(code: i32) -> (World, Settings) {
+    let mut world = world_after(&[Operation::Link { key: 0, attach: true }]);
+    let attached = settings(&world);
+    for servo in Vec::from_iter(world.state.servos_of(&shop()).map(|servo| servo.id)) {
+        world.report(servo, ServoStatus::exited(Exit { code, reason: "exited".into(), last_lines: vec![] }));
+    }
+    world.settle();
+    (world, attached)
+}
+
+#[test]
+fn an_exit_that_the_host_has_caused_rolls_nothing_back() {
+    for code in [Exit::NOT_STARTED, Exit::INTERRUPTED] {
+        let (world, attached) = exit_after_attaching(code);
+        assert_eq!((pending(&world), settings(&world)), (None, attached), "code {code}");
+    }
+}
+
+#[test]
+fn a_release_that_stays_live_after_a_failed_automatic_rollback_keeps_its_settings() {
+    for failure in [Failure::CrashesAtStart, Failure::Cancelled] {
+        let (mut world, attached) = exit_after_attaching(1);
+        assert_eq!(settings(&world).links, []);
+        fail(&mut world, failure);
+        assert_eq!(world.state.live_release(&shop()).unwrap().env, attached.env);
+        assert_eq!(settings(&world), attached, "{failure:?}");
+    }
+}

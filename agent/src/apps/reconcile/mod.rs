@@ -383,14 +383,22 @@ impl Reconciler {
     }
 
     fn handle_event(&mut self, event: RuntimeEvent) {
-        if let RuntimeEvent::Ended { servo, code, out_of_memory, at } = event
-            && let Some(track) = self.tracks.get(&servo)
-            && track.phase == Phase::Running
-            && at >= track.running_since
-        {
-            self.ended(servo, FoundState::Ended { code, out_of_memory });
+        match event {
+            RuntimeEvent::Changed => self.refresh(),
+            RuntimeEvent::Stopping(servo) => self.interrupt(servo),
+            RuntimeEvent::Disconnected => {
+                for servo in Vec::from_iter(self.tracks.keys().copied()) {
+                    self.interrupt(servo);
+                }
+            }
+            RuntimeEvent::Ended { servo, code, out_of_memory, at } => {
+                let is_of_this_run = |track: &Track| track.phase == Phase::Running && at >= track.running_since;
+                if self.tracks.get(&servo).is_some_and(is_of_this_run) {
+                    self.ended(servo, FoundState::Ended { code, out_of_memory });
+                }
+                self.refresh();
+            }
         }
-        self.refresh();
     }
 
     /// Measures what servos have written if one has a limit: it costs the runtime a look at every file.

@@ -22,6 +22,8 @@ pub(super) struct Track {
     pub(super) has_completed: bool,
     /// It is being removed, and its processes have ended.
     pub(super) has_exited: bool,
+    /// The runtime has signalled it or has gone away, and no list has shown it as running since.
+    pub(super) is_interrupted: bool,
     pub(super) running_since: Timestamp,
     pub(super) report: ServoReport,
     /// Stops the health checks when dropped.
@@ -64,6 +66,7 @@ impl Track {
             crashes: 0,
             has_completed: false,
             has_exited: false,
+            is_interrupted: false,
             running_since: Timestamp(0),
             report,
             probe: None,
@@ -98,6 +101,7 @@ impl Track {
     pub(super) fn runs(&mut self, found: &Found, now: Timestamp) {
         self.phase = Phase::Running;
         self.attempt += 1;
+        self.is_interrupted = false;
         self.running_since = now;
         self.origin = found.origin.clone().or(self.origin.take());
         self.report.limits_enforced = found.limits_enforced;

@@ -23,7 +23,9 @@ impl Reconciler {
             match known.map(|track| (track.phase, track.settled)) {
                 Some((Phase::Busy, _)) => {}
                 Some((_, settled)) if settled > epoch => {}
-                Some((Phase::Running, _)) if found.state == FoundState::Running => {}
+                Some((Phase::Running, _)) if found.state == FoundState::Running => {
+                    self.tracks.entry(found.servo).and_modify(|track| track.is_interrupted = false);
+                }
                 Some((Phase::Ended { .. }, _)) if found.state != FoundState::Running => {}
                 Some((Phase::Running, _)) => self.ended(found.servo, found.state),
                 _ => self.adopt(found),
@@ -232,6 +234,14 @@ impl Reconciler {
         self.stop(servo, grace, !is_one_off);
     }
 
+    /// If the servo exits now, the runtime is the cause.
+    pub(super) fn interrupt(&mut self, servo: ServoId) {
+        let is_running = self.tracks.get(&servo).is_some_and(|track| track.phase == Phase::Running);
+        if is_running && let Some(track) = self.settle(servo) {
+            track.is_interrupted = true;
+        }
+    }
+
     /// The servo's process has ended without being stopped.
     pub(super) fn ended(&mut self, servo: ServoId, state: FoundState) {
         let spec = self.spec(servo).cloned();
@@ -251,7 +261,16 @@ impl Reconciler {
             track.report.status = ServoStatus::exited(exit);
             return;
         }
-        let exit = track::exit(state, ran, spec.as_ref());
+        let mut exit = track::exit(state, ran, spec.as_ref());
+        // The code of a one-off or of a completed job is its result.
+        let is_restarted = completion.is_some() && !track.has_completed;
+        let was_unobserved = ran.is_none();
+        if is_restarted && (track.is_interrupted || was_unobserved) && !exit.is_out_of_memory() {
+            exit.code = Exit::INTERRUPTED;
+            if track.is_interrupted {
+                exit.reason = format!("was stopped by Docker ({})", exit.reason);
+            }
+        }
         // Report a routed servo immediately, as balancers must know. The others are reported once their last lines are
         // read.
         if routed {

@@ -20,6 +20,7 @@ const QUEUE: usize = 64;
 /// After the event for an exit, the list of containers may still show the container as running for about 0.2 s
 /// (Docker 20.10). During this time, inspect the container instead, which waits until its state is up to date.
 const LIST_LAGS: Duration = Duration::from_secs(5);
+const SIGKILL: &str = "9";
 
 /// Servos that have exited recently.
 #[derive(Clone, Default)]
@@ -39,19 +40,21 @@ impl JustEnded {
     }
 }
 
-/// Sends an event whenever a container that matches `filter` exits, is removed or paused. Starts are not reported: the agent
-/// started these containers itself, and each event makes it list all containers.
+/// Sends an event whenever a container that matches `filter` is signalled, exits, is removed or paused. Starts are not
+/// reported: the agent started these containers itself, and most events make it list all containers.
 pub(super) fn watch(
     engine: Docker,
     mut filter: HashMap<&'static str, Vec<String>>,
     just_ended: JustEnded,
 ) -> mpsc::Receiver<RuntimeEvent> {
     filter.insert("type", vec!["container".into()]);
-    filter.insert("event", ["die", "destroy", "oom", "pause"].map(String::from).to_vec());
+    filter.insert("event", ["die", "destroy", "kill", "oom", "pause"].map(String::from).to_vec());
     let (sender, receiver) = mpsc::channel(QUEUE);
     pontoon_kit::spawn(async move {
         while !sender.is_closed() {
             follow(&engine, &filter, &just_ended, &sender).await;
+            // If the receiver has gone, the loop ends.
+            let _ = sender.send(RuntimeEvent::Disconnected).await;
             tokio::time::sleep(RECONNECT).await;
             // Events may have been missed in the meantime.
             let _ = sender.try_send(RuntimeEvent::Changed);
@@ -103,6 +106,10 @@ fn event(message: EventMessage, oom_servos: &mut HashSet<ServoId>) -> RuntimeEve
             let out_of_memory = oom_servos.remove(&servo);
             RuntimeEvent::Ended { servo, code, out_of_memory, at: Timestamp(nanos / 1_000_000) }
         }
+        // A stop begins with another signal.
+        (Some("kill"), Some(servo)) if attributes.get("signal").is_some_and(|signal| signal != SIGKILL) => {
+            RuntimeEvent::Stopping(servo)
+        }
         (Some("oom"), Some(servo)) => {
             oom_servos.insert(servo);
             RuntimeEvent::Changed
@@ -133,6 +140,8 @@ mod tests {
         let servo = ("pontoon.servo", "7");
         let ended =
             |out_of_memory| RuntimeEvent::Ended { servo: ServoId(7), code: Some(137), out_of_memory, at: Timestamp(5) };
+        assert_eq!(parse("kill", &[servo, ("signal", "15")]), RuntimeEvent::Stopping(ServoId(7)));
+        assert_eq!(parse("kill", &[servo, ("signal", "9")]), RuntimeEvent::Changed);
         assert_eq!(parse("start", &[servo]), RuntimeEvent::Changed);
         assert_eq!(parse("die", &[servo, ("exitCode", "137")]), ended(false));
         assert_eq!(parse("oom", &[servo]), RuntimeEvent::Changed);

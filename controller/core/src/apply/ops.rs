@@ -103,6 +103,7 @@ impl State {
                 let outcome =
                     if row.is_for_base_images() { String::new() } else { format!("; {before} is live again") };
                 self.tell_of_deployment(&row, Some(&format!("{reason}{outcome}")));
+                let settings_of_live = self.app_settings(&row.app);
                 let has_undo = self.header.feature_level >= UNDO;
                 let reason = if has_undo { self.undo_settings(&row, reason) } else { reason.clone() };
                 let (name, at) = (row.app.clone(), self.header.time);
@@ -115,6 +116,7 @@ impl State {
                     }
                     BaseImages::Current | BaseImages::Previous { .. } => self.bring_back(&name, before),
                 }
+                self.undo_with_rollback(&name, settings_of_live);
                 true
             }
             Op::FailDeployment { deployment, version, reason, last_lines } => {

@@ -10,7 +10,7 @@ use pontoon_model::{
     ReleaseReason, Scale, Secret, Size, Undo, UndoRow,
 };
 
-use crate::level::UNDO;
+use crate::level::{UNDO, UNDONE_ROLLBACKS};
 use crate::state::State;
 
 const ENV_RESTORED: &str = "the environment is as it was";
@@ -90,6 +90,15 @@ impl State {
     pub(crate) fn undo_with(&mut self, deployment: DeploymentId, name: &AppName, before: Option<AppSettings>) {
         if let Some((before, after)) = before.zip(self.app_settings(name)) {
             self.edit_undo(deployment, name, |undo| undo.merge(before.undo_from(&after)));
+        }
+    }
+
+    /// If the automatic rollback that has just begun fails, the newer release stays live, and needs its settings.
+    pub(crate) fn undo_with_rollback(&mut self, name: &AppName, settings_of_live: Option<AppSettings>) {
+        if self.header.feature_level >= UNDONE_ROLLBACKS
+            && let Some(rollback) = self.app(name).and_then(|app| app.deployment)
+        {
+            self.undo_with(rollback, name, settings_of_live);
         }
     }
 

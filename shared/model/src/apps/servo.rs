@@ -58,6 +58,11 @@ impl Servo {
     pub fn could_not_start(&self) -> bool {
         matches!(&self.status, ServoStatus::Exited(exit) if exit.code == Exit::NOT_STARTED)
     }
+
+    /// Whether its process has exited, and the host is not the cause.
+    pub fn has_exited_by_itself(&self) -> bool {
+        matches!(&self.status, ServoStatus::Exited(exit) if !exit.is_caused_by_host())
+    }
 }
 
 /// What the planner wants of a servo. It only changes in the order of the variants.
@@ -131,7 +136,8 @@ impl ServoStatus {
 /// How a process ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exit {
-    /// The exit code; 128 + signal if a signal ended it; -1 if it was not ready in time; or [`Exit::NOT_STARTED`].
+    /// The exit code; 128 + signal if a signal ended it; -1 if it was not ready in time; [`Exit::NOT_STARTED`];
+    /// or [`Exit::INTERRUPTED`].
     pub code: i32,
     /// For example `exited with code 1 after 0.2 s` or `not ready within 60 s`.
     pub reason: String,
@@ -146,6 +152,13 @@ impl Exit {
     pub const MAX_LINE: usize = 400;
     /// The `code` of a servo that its host could not create or start. Agents of the first Pontoon release report -1 instead.
     pub const NOT_STARTED: i32 = -2;
+    /// The `code` of a servo that Docker has stopped, or that exited while Docker or the agent was down.
+    pub const INTERRUPTED: i32 = -3;
+
+    /// Whether it is no evidence against the release, because the host may be the cause.
+    fn is_caused_by_host(&self) -> bool {
+        matches!(self.code, Self::NOT_STARTED | Self::INTERRUPTED)
+    }
 
     /// Whether the kernel has killed it for lack of memory. Agents of all releases say so only in `reason`.
     pub fn is_out_of_memory(&self) -> bool {

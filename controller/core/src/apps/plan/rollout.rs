@@ -435,8 +435,8 @@ fn on_kept_hosts<'a>(
 fn first_failure(state: &State, deployment: &Deployment) -> Option<Servo> {
     let app = state.app(&deployment.app)?;
     servos_of_deployment(state, app, deployment.id)
-        .filter(|servo| !state.host_is(&servo.host, HostState::Lost) && !servo.could_not_start())
-        .filter(|servo| matches!(servo.status, ServoStatus::Exited(_)) && !has_completed(state, servo))
+        .filter(|servo| !state.host_is(&servo.host, HostState::Lost))
+        .filter(|servo| servo.has_exited_by_itself() && !has_completed(state, servo))
         .find(|servo| !may_retry(state, servo))
 }
 

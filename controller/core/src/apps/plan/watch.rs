@@ -37,10 +37,10 @@ pub(crate) fn step(draft: &mut Draft<'_>, app: &App) {
     }
 }
 
-/// A servo that ended, if no other is left that takes requests.
+/// A servo that has exited by itself, if no other is left that takes requests.
 fn end_of_all(draft: &Draft<'_>, app: &App, deployment: DeploymentId) -> Option<Servo> {
     let web = ProcessName::web();
     let all = || servos_of_process(&draft.state, app, &web, deployment);
-    let ended = all().find(|servo| matches!(servo.status, ServoStatus::Exited(_)))?;
+    let ended = all().find(Servo::has_exited_by_itself)?;
     (!all().any(|servo| servo.status.is_up())).then_some(ended)
 }
