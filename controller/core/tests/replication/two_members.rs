@@ -54,6 +54,21 @@ fn the_standby_is_not_placed_in_a_home_while_a_server_has_room() {
 }
 
 #[test]
+fn a_standby_leaves_a_home_once_a_server_in_another_site_has_room() {
+    let mut cluster = two(&["a/attic", "b/east"], Layout::Two);
+    assert_eq!(standbys(&cluster), ["a"]);
+    let listen = "192.168.1.5:80".parse().unwrap();
+    cluster.world.apply(RegisterBalancer { name: name("a"), site: name("attic"), listen }).unwrap();
+    cluster.world.apply(RegisterPeer { name: name("a"), reach: Some(Reach::DialsOut) }).unwrap();
+    for (host, site, standby) in [("c", "east", "a"), ("d", "attic", "a"), ("e", "west", "e")] {
+        add_host(&mut cluster.world, &format!("{host}/{site}"));
+        cluster.hosts.push(name(host));
+        run_until_settled(&mut cluster);
+        assert_eq!(standbys(&cluster), [standby], "with a new host in {site}");
+    }
+}
+
+#[test]
 fn a_standby_that_has_missed_commits_is_only_promoted_by_force() {
     let mut cluster = two(&TWO_SITES, Layout::Two);
     let (first, (standby, _)) = (primary(&cluster), cluster.members().standbys().next().unwrap());

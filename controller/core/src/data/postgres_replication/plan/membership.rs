@@ -9,7 +9,7 @@ use std::time::Duration;
 use pontoon_model::{HostState, Member, MemberId, MemberState, Protection, Stage, Standing};
 
 use super::{Draft, ReplicationChange as Change, has_passed, servos};
-use crate::data::postgres_replication::Members;
+use crate::data::postgres_replication::{Members, is_home};
 
 /// How long a member may be away before it is replaced: longer than a reboot or a usual outage, as a new one copies all data.
 const REPLACED_AFTER: Duration = Duration::from_secs(30 * 60);
@@ -31,7 +31,7 @@ pub(super) fn next(draft: &mut Draft<'_>, members: Members<'_>) -> Option<Change
             given_up.insert(id);
         }
     }
-    advance(members, &given_up).or_else(|| add(draft, members, &given_up))
+    advance(members, &given_up).or_else(|| add(draft, members, &given_up)).or_else(|| leave_home(members))
 }
 
 fn is_away(members: Members<'_>, member: &Member) -> bool {
@@ -67,8 +67,10 @@ fn advance(members: Members<'_>, given_up: &BTreeSet<MemberId>) -> Option<Change
     // A member came back after its successor was added, or a better site was found.
     (staying.clone().count() > wanted).then_some(())?;
     let sites_without = |gone: MemberId| members.sites(staying.clone().filter(|(id, _)| *id != gone)).len();
-    let surplus =
-        members.standbys().filter(stays).max_by_key(|(id, member)| (!members.is_well(member), sites_without(*id), *id));
+    let surplus = members
+        .standbys()
+        .filter(stays)
+        .max_by_key(|(id, member)| (!members.is_well(member), sites_without(*id), is_in_home(members, member), *id));
     surplus.map(|(member, _)| Change::Retire { member })
 }
 
@@ -96,4 +98,21 @@ fn add(draft: &mut Draft<'_>, members: Members<'_>, given_up: &BTreeSet<MemberId
         false => sites_then > sites.len() && members.all().all(|(_, member)| members.is_well(member)),
     };
     is_worthwhile.then(|| Change::Add { host: host.name.clone() })
+}
+
+fn is_in_home(members: Members<'_>, member: &Member) -> bool {
+    members.host(member).is_some_and(|host| is_home(members.state, host))
+}
+
+/// Adds a successor for a standby behind NAT, whose replication depends on a controller, once another site has room.
+fn leave_home(members: Members<'_>) -> Option<Change> {
+    let has_standby_in_home = members.standbys().any(|(_, member)| is_in_home(members, member));
+    if !has_standby_in_home || !members.is_settled() || !servos::can_run_members(members) {
+        return None;
+    }
+    let homes = members.state.hosts().filter(|host| is_home(members.state, host));
+    let mut avoided = members.sites(members.all());
+    avoided.extend(homes.map(|host| &host.site));
+    let host = members.host_for_another(&avoided, &BTreeSet::new()).ok()?;
+    (!avoided.contains(&host.site)).then(|| Change::Add { host: host.name.clone() })
 }
