@@ -31,7 +31,7 @@ fn is_open(lab: &Lab, site: Site, port: u16) -> bool {
 }
 
 /// Runs a drill as soon as it is accepted, and `meanwhile` once the site is isolated.
-fn drill(lab: &Lab, site: Site, meanwhile: impl FnOnce() -> Result<()>) -> Result<Output> {
+pub fn drill(lab: &Lab, site: Site, meanwhile: impl FnOnce() -> Result<()>) -> Result<Output> {
     let name = site.name();
     until("the drill to be safe", 2 * PATIENCE, || {
         let asked = lab.run(&["drill", &name])?;
@@ -76,8 +76,7 @@ fn the_site_of_the_primary_and_the_leader_is_drilled_and_ssh_stays_open() -> Res
 
         let operations: Vec<Operation> = serde_json::from_value(lab.json(&["operation", "list"])?)?;
         let report = operations.into_iter().find_map(|operation| operation.drill).context("no drill is listed")?;
-        let probe =
-            |name: &str| report.probes.iter().find(|probe| probe.of.to_string() == name).context(name.to_owned());
+        let probe = |name: &str| report.probes.iter().find(|probe| probe.to_string() == name).context(name.to_owned());
         let (commits, requests) = (probe("commits in db")?, probe("requests to echo")?);
         ensure!(commits.lost == Some(0) && commits.longest_pause_ms > 2_000 && requests.sent > 200, "{report:?}");
         ensure!(

@@ -10,6 +10,8 @@ use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::lab::{Home, Internet, Lab, Options, Resolver, Role, Site, images};
 use pontoon_testbed::{skip, until};
 
+use crate::drill::drill;
+
 const BASE: &str = "apps.example.org";
 const APP: &str = "echo.apps.example.org";
 const ALIAS: &str = "www.example.org";
@@ -117,6 +119,27 @@ fn visitors_find_the_app_after_a_site_is_lost_with_and_without_a_quorum() -> Res
             );
             internet.power_on(site)?;
         }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_drill_silences_the_name_server_of_its_site_and_fails_if_visitors_are_still_sent_there() -> Result<()> {
+    with_internet(|lab, internet| {
+        let [a, b] = [Site::A, Site::B].map(|site| lab.machines.network().address(site));
+        until_answered(internet, &[a, b])?;
+        let output = drill(lab, Site::B, || {
+            let answer = internet.run(&format!("dig +short +tries=1 +time=2 @{b} {APP}"));
+            ensure!(answer.is_err(), "the isolated name server answers {answer:?}");
+            until_answered(internet, &[a])
+        })?;
+        let (said, visits) = (output.ok()?, format!("visits to {APP}"));
+        ensure!(said.contains("has survived") && said.lines().any(|line| line.starts_with(&visits)), "{said}");
+
+        until_answered(internet, &[a, b])?;
+        let let_queries_in = "for way in IN OUT; do iptables -t mangle -I PONTOON-DRILL-$way -p udp -j RETURN; done";
+        let said = drill(lab, Site::B, || lab.machines.on(Site::B, let_queries_in).map(drop))?.failed(1)?;
+        ensure!(said.contains(&format!("{visits} paused for more than")), "{said}");
         Ok(())
     })
 }

@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 
 use pontoon_kit::{Role, clock, tls};
+use pontoon_model::Zone;
 use pontoon_model::operations::drill::Drill;
 use pontoon_proto::drills::{GO_ON, Isolate, IsolateReply, SILENCE};
 use pontoon_relay::frame;
@@ -118,6 +119,10 @@ impl Isolation {
             for port in &self.own_ports {
                 rules.push(format!("-p tcp {near_port} {port} -m conntrack --ctdir {from_far} {drop}"));
             }
+            // The name server is the only part that speaks UDP, and has the same port for TCP.
+            if self.own_ports.contains(&Zone::PORT) {
+                rules.push(format!("-p udp {near_port} {} -m conntrack --ctdir {from_far} {drop}", Zone::PORT));
+            }
             let rules: String = rules.iter().map(|rule| format!("-A {chain} {rule}\n")).collect();
             write!(text, ":{chain} - [0:0]\n{rules}-I {built_in} -j {chain}\n")
                 .expect("writing to a string cannot fail");
@@ -172,5 +177,14 @@ LISTEN 0 128 172.18.0.1:41000 0.0.0.0:* users:(("pontoon",pid=7,fd=12))"#;
             rules.contains("-A PONTOON-DRILL-IN -p tcp -s 10.0.2.1 --sport 50000 --dport 7730 -j RETURN"),
             "{rules}"
         );
+    }
+
+    #[test]
+    fn a_name_server_falls_silent_over_udp_too() {
+        let order = Isolate { own_site: [].into(), other_sites: [].into() };
+        let (own_end, other_end) = ("10.0.1.1:7730".parse().unwrap(), "10.0.2.1:50000".parse().unwrap());
+        let rules = Isolation { order, own_end, other_end, own_ports: [53, 80].into(), until: 0 }.rules(false);
+        assert!(rules.contains("-A PONTOON-DRILL-IN -p udp --dport 53 -m conntrack --ctdir ORIGINAL "), "{rules}");
+        assert!(!rules.contains("-p udp --dport 80 "), "{rules}");
     }
 }

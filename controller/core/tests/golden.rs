@@ -1099,6 +1099,7 @@ fn commands_with_later_fields() -> Vec<Command> {
         ..facts()
     };
     let (grpc, dns_name) = ("127.0.0.1:7710".parse().unwrap(), Some("home.example.org".to_owned()));
+    let visits = Probe { by_name: Some("shop.example.org".into()), ..measured().probes.remove(0) };
     let waiting = ServoReport {
         servo: ServoId(3),
         status: ServoStatus::Starting,
@@ -1147,6 +1148,7 @@ fn commands_with_later_fields() -> Vec<Command> {
                 .into(),
         }
         .into(),
+        NoteDrill { operation: OperationId(1), measured: Measured { probes: vec![visits], ..measured() } }.into(),
     ]
 }
 

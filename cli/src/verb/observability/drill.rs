@@ -53,7 +53,7 @@ pub(super) fn report(operation: &Operation) -> Option<String> {
     let DrillReport { site, predicted, isolated_secs, probes, unprobed } = operation.drill.as_ref()?;
     let row = |probe: &Probe| {
         [
-            probe.of.to_string(),
+            probe.to_string(),
             format!("{} of {}", probe.failed, probe.sent),
             format!("{:.1} s", probe.longest_pause_ms as f64 / 1000.0),
             format!("{} s", probe.allowed_pause_ms / 1000),

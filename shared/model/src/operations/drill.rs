@@ -6,7 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, SiteName};
+use crate::{AppName, SiteName, wire};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drill {
@@ -38,6 +38,7 @@ pub enum Probed {
     Changes,
 }
 
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Probe {
     pub of: Probed,
@@ -49,6 +50,9 @@ pub struct Probe {
     pub longest_pause_ms: u64,
     /// Of commits: those that were acknowledged, and missing afterwards. None until that was checked.
     pub lost: Option<u32>,
+    /// Set if the requests go to wherever the DNS leads this name, instead of to each balancer.
+    #[since(7)]
+    pub by_name: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +74,7 @@ impl Probe {
             failed: 0,
             longest_pause_ms: 0,
             lost: None,
+            by_name: None,
         }
     }
 
@@ -78,7 +83,16 @@ impl Probe {
         match self.lost {
             Some(lost @ 1..) => Some(format!("{lost} acknowledged {} were lost", self.of)),
             _ => (self.longest_pause_ms > self.allowed_pause_ms)
-                .then(|| format!("{} paused for more than the expected {} s", self.of, self.allowed_pause_ms / 1000)),
+                .then(|| format!("{self} paused for more than the expected {} s", self.allowed_pause_ms / 1000)),
+        }
+    }
+}
+
+impl fmt::Display for Probe {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.by_name {
+            Some(name) => write!(f, "visits to {name}"),
+            None => self.of.fmt(f),
         }
     }
 }

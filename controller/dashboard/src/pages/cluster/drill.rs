@@ -57,7 +57,7 @@ pub(crate) fn report(report: &DrillReport) -> Markup {
     let rows = html! {
         @for probe in &report.probes {
             tr {
-                th.prose scope="row" { (probe.of) }
+                th.prose scope="row" { (probe) }
                 td { (probe.failed) " of " (probe.sent) }
                 td { (format!("{:.1} s", probe.longest_pause_ms as f64 / 1000.0)) }
                 td { (probe.allowed_pause_ms / 1000) " s" }

@@ -6,6 +6,7 @@ mod isolate;
 mod prepare;
 mod requests;
 mod tally;
+mod visits;
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use futures_util::future::join_all;
 use pontoon_core::State;
 use pontoon_core::command::{Advance, NoteDrill};
 use pontoon_core::data::postgres_replication::Members;
-use pontoon_model::operations::drill::{Drill, Probed};
+use pontoon_model::operations::drill::{Drill, Probe, Probed};
 use pontoon_model::{HostState, OperationId, SiteName, Timestamp};
 use pontoon_proto::members::MembershipRequest;
 use pontoon_proto::network::Way;
@@ -92,21 +93,22 @@ impl<'a> Run<'a> {
             Probed::Commits(_) | Probed::Changes => None,
         });
         let (entrances, mut unprobed) = Entrance::outside(state, &drill.site, &Vec::from_iter(apps)).await;
-        let trying = drill.probes.iter().map(async |probe| match &probe.of {
-            Probed::Requests(_) if entrances.is_empty() => {
+        let trying = drill.probes.iter().map(async |probe| match (&probe.of, &probe.by_name) {
+            (Probed::Requests(app), Some(name)) => visits::visit(state, app, name).await,
+            (Probed::Requests(_), None) if entrances.is_empty() => {
                 Err("no balancer outside the site can be dialled".to_owned())
             }
-            Probed::Requests(app) => {
+            (Probed::Requests(app), None) => {
                 join_all(entrances.iter().map(|one| one.request(state, app))).await.into_iter().collect()
             }
-            Probed::Commits(service) => operator.create_probe_table(service).await,
-            Probed::Changes => Ok(()),
+            (Probed::Commits(service), _) => operator.create_probe_table(service).await,
+            (Probed::Changes, _) => Ok(()),
         });
         let mut probes = Vec::new();
         for (probe, tried) in drill.probes.iter().zip(join_all(trying).await) {
             match tried {
                 Ok(()) => probes.push(probe.clone()),
-                Err(why) => unprobed.push(format!("{}, which failed before the isolation: {why:.200}", probe.of)),
+                Err(why) => unprobed.push(format!("{probe}, which failed before the isolation: {why:.200}")),
             }
         }
         Self { operator, id, site: &drill.site, entrances, tally: Tally::new(probes, unprobed) }
@@ -117,7 +119,8 @@ impl<'a> Run<'a> {
             self.store().await?;
             return Err(format!("no app and no database answers its probe, so {} was not isolated", self.site));
         }
-        let probes = self.tally.probed().into_iter().enumerate().map(|(position, probed)| self.probe(position, probed));
+        let probes =
+            self.tally.measured().probes.into_iter().enumerate().map(|(position, probe)| self.probe(position, probe));
         let result = tokio::select! {
             result = self.isolate() => result,
             _ = join_all(probes) => Err("it has no probe".to_owned()),
@@ -130,12 +133,15 @@ impl<'a> Run<'a> {
     }
 
     /// Never returns.
-    async fn probe(&self, position: usize, probed: Probed) {
+    async fn probe(&self, position: usize, probe: Probe) {
         for attempt in 0.. {
-            let parts = match &probed {
+            let parts = match &probe.of {
                 Probed::Requests(app) => {
                     let state = self.operator.api.cluster.feed.snapshot();
-                    join_all(self.entrances.iter().map(|entrance| entrance.request(&state, app))).await
+                    match &probe.by_name {
+                        Some(name) => vec![visits::visit(&state, app, name).await],
+                        None => join_all(self.entrances.iter().map(|entrance| entrance.request(&state, app))).await,
+                    }
                 }
                 Probed::Commits(service) => vec![self.operator.commit(service, attempt).await],
                 Probed::Changes => vec![self.store().await],

@@ -6,7 +6,8 @@ use std::time::Duration;
 use pontoon_api::observability::outages::{Gap, Outage};
 use pontoon_api::problems::{Problem, ProblemKind, Severity};
 use pontoon_api::states::GapKind;
-use pontoon_core::State;
+use pontoon_core::state::host_names::default_host_of;
+use pontoon_core::{State, level};
 use pontoon_model::operations::Operation;
 use pontoon_model::operations::drill::{Drill, Probe, Probed};
 use pontoon_model::{Access, AppName};
@@ -19,6 +20,10 @@ use crate::observability::outages::apps::has_asynchronous_commits;
 const WITHOUT_GAP: Duration = Duration::from_secs(10);
 const ELECTION: Duration = Duration::from_secs(30);
 const RESTART: Duration = Duration::from_secs(90);
+/// The 45 s of docs/guarantees.md, without the TTL: the probe has no cache.
+const OWN_NAME_SERVERS: Duration = Duration::from_secs(30);
+/// For the health checks of a DNS provider, and its TTL.
+const OTHER_NAME_SERVERS: Duration = Duration::from_secs(90);
 /// Of each kind, so that the probes are no load.
 const MOST_PROBES: usize = 20;
 /// With one of these, the cluster has used up a part of what lets it survive.
@@ -71,9 +76,9 @@ pub(super) fn obstacles(state: &State, prediction: &Outage, drill: &Drill, probl
     found
 }
 
-/// Changes of the cluster alone say nothing about what its users would notice.
+/// Changes of the cluster alone say nothing about what its users would notice, and visits may be predicted to fail.
 pub(super) fn proves_something(probes: &[Probe]) -> bool {
-    probes.iter().any(|probe| probe.of != Probed::Changes)
+    probes.iter().any(|probe| probe.of != Probed::Changes && probe.by_name.is_none())
 }
 
 fn of_gap(state: &State, gap: &Gap) -> Option<String> {
@@ -122,12 +127,35 @@ pub(super) fn drill(state: &State, prediction: &Outage) -> Drill {
         unprobed.extend((list.len() > MOST_PROBES).then(|| format!("{} more {what}", list.len() - MOST_PROBES)));
         list.truncate(MOST_PROBES);
     }
+    // All default names lead to the same addresses. The least affected app shows best what the DNS adds.
+    let mut visits = apps.last().and_then(|app| visits(state, prediction, app, pause(app)));
+    if state.feature_level() < level::DRILLS_BY_NAME {
+        unprobed.extend(visits.take().map(|probe| format!("{probe}, until `pontoon upgrade --finalize`")));
+    }
     let requests = apps.into_iter().map(|app| Probe::new(Probed::Requests(app.clone()), pause(app)));
     let commits = services.into_iter().map(|app| Probe::new(Probed::Commits(app.clone()), pause(app)));
     Drill {
         site: prediction.site.clone(),
         predicted: prediction.gaps.iter().map(|gap| gap.message.clone()).collect(),
-        probes: requests.chain(commits).chain([Probe::new(Probed::Changes, WITHOUT_GAP)]).collect(),
+        probes: requests.chain(visits).chain(commits).chain([Probe::new(Probed::Changes, WITHOUT_GAP)]).collect(),
         unprobed,
     }
+}
+
+/// `None` for a name that is not in the DNS.
+fn visits(state: &State, prediction: &Outage, app: &AppName, pause_of_app: Duration) -> Option<Probe> {
+    let name = default_host_of(state, app);
+    if name.ends_with(".localhost") {
+        return None;
+    }
+    let wildcard = format!("*.{}", state.settings().base_domain);
+    let leads_only_to_site = prediction.gaps.iter().any(|gap| gap.kind == GapKind::Domain && gap.subject == wildcard);
+    let pause = if leads_only_to_site {
+        Drill::LONGEST + RESTART
+    } else if state.edge().zone().is_some_and(|zone| zone.answers_for(&name)) {
+        OWN_NAME_SERVERS
+    } else {
+        OTHER_NAME_SERVERS
+    };
+    Some(Probe { by_name: Some(name), ..Probe::new(Probed::Requests(app.clone()), pause.max(pause_of_app)) })
 }

@@ -36,7 +36,11 @@ impl Entrance {
     }
 
     async fn open(state: &State, balancer: &Balancer, apps: &[&AppName]) -> Option<Self> {
-        let address = address_of(state, balancer)?;
+        Self::at(state, address_of(state, balancer)?, apps).await
+    }
+
+    /// `None` unless a balancer answers there.
+    pub(super) async fn at(state: &State, address: SocketAddr, apps: &[&AppName]) -> Option<Self> {
         // No secret is sent, and an app may have no certificate for its default name.
         let mut client =
             Client::builder().no_proxy().timeout(TIMEOUT).danger_accept_invalid_certs(true).user_agent("pontoon-drill");

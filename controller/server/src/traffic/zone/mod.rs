@@ -2,7 +2,7 @@
 //! the [`delegation`].
 
 mod delegation;
-mod query;
+pub(crate) mod query;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -33,6 +33,19 @@ pub(super) fn resolvers() -> Vec<IpAddr> {
     named.take(MAX_RESOLVERS).collect()
 }
 
+/// The IPv4 addresses that a name server gives for one of its own names, or else those of IPv6.
+pub(crate) async fn addresses_at(server: IpAddr, host: &str) -> io::Result<Vec<IpAddr>> {
+    let name = Name::from_ascii(format!("{host}.")).map_err(io::Error::other)?;
+    for kind in [RecordType::A, RecordType::AAAA] {
+        let response = ask(server, &name, kind, Way::Udp).await?;
+        let addresses = Vec::from_iter(response.answers.iter().filter_map(|record| record.data.ip_addr()));
+        if !addresses.is_empty() {
+            return Ok(addresses);
+        }
+    }
+    Err(io::Error::other("it has no address"))
+}
+
 pub(super) async fn ask(server: IpAddr, name: &Name, kind: RecordType, way: Way) -> io::Result<Message> {
     let mut query = Message::query();
     query.metadata.recursion_desired = way == Way::Recursive;
