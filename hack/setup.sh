@@ -27,6 +27,7 @@ readonly -a packages_of_tests=(
     "zstd zstd"         # unpacks the data of released versions
     "openssl openssl"   # renews its certificates
     "openssh-client ssh" # for Ansible
+    "openssh-sftp-server -file=/usr/lib/openssh/sftp-server" # a backup target
     "python3-venv -module=ensurepip" # for ansible-core and Playwright
 )
 

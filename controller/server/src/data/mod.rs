@@ -34,6 +34,7 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, copier: Copier) {
     runner.add(backup::presence::Presence(maker.clone()));
     runner.add(maker);
     runner.add(TargetWatcher(copier.clone()));
+    runner.add(backup::unfinished::Sweeper(api.cluster.clone()));
     runner.add(trash::Expiry(api.cluster.clone()));
     runner.add(copier);
 }

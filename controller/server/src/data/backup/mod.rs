@@ -18,6 +18,7 @@ mod target;
 mod target_error;
 pub(crate) mod task;
 mod transport;
+pub(crate) mod unfinished;
 pub(crate) mod watch;
 mod write;
 mod writers;

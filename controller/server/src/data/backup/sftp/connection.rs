@@ -140,3 +140,21 @@ async fn failure(server: &Server, mut ssh: Child) -> object_store::Error {
         unavailable(said.trim().lines().last().unwrap_or("the server does not start an SFTP session"))
     }
 }
+
+#[cfg(test)]
+impl super::Sftp {
+    /// Talks to OpenSSH's server directly, without SSH.
+    pub(in crate::data::backup) async fn local(folder: &std::path::Path) -> Self {
+        let mut command = Command::new("/usr/lib/openssh/sftp-server");
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+        let mut server = command.spawn().expect("`make test` installs openssh-sftp-server");
+        let session = RawSftpSession::new(tokio::io::join(server.stdout.take().unwrap(), server.stdin.take().unwrap()));
+        session.init().await.unwrap();
+        let connection =
+            Connection { session, host_key: String::new(), can_sync: true, can_replace: true, ssh: Mutex::new(server) };
+        let access = super::Access { secret_key: Some(String::new()), ..Default::default() };
+        let sftp = Self::open(&format!("sftp://me@localhost{}", folder.display()), &access).unwrap();
+        *sftp.connection.lock().await = Some(connection.into());
+        sftp
+    }
+}

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::{Error, ListResult, ObjectMeta, PutPayload, Result};
 use russh_sftp::client::error::Error as SftpError;
-use russh_sftp::protocol::{FileAttributes, OpenFlags, Packet, StatusCode};
+use russh_sftp::protocol::{File, FileAttributes, OpenFlags, Packet, StatusCode};
 
 use super::connection::Connection;
 use super::{Sftp, refused, unavailable};
@@ -49,10 +49,22 @@ impl Sftp {
         read.and_then(|bytes| closed.map(|_| bytes.into())).map_err(failed)
     }
 
-    /// A folder that does not exist is empty, as in a bucket.
+    /// Without hidden and unfinished files.
     pub(super) async fn entries(&self, folder: &Path) -> Result<ListResult> {
-        let (connection, name) = (self.connect().await?, self.name(folder));
         let mut found = ListResult { common_prefixes: Vec::new(), objects: Vec::new(), extensions: Default::default() };
+        for file in self.read_folder(folder).await?.iter().filter(|file| !file.filename.contains(UNFINISHED)) {
+            let path = folder.clone().join(file.filename.as_str());
+            match file.attrs.is_dir() {
+                true => found.common_prefixes.push(path),
+                false => found.objects.push(meta(path, &file.attrs)),
+            }
+        }
+        Ok(found)
+    }
+
+    /// Without hidden files. A folder that does not exist is empty, as in a bucket.
+    pub(in crate::data::backup) async fn read_folder(&self, folder: &Path) -> Result<Vec<File>> {
+        let (connection, name, mut found) = (self.connect().await?, self.name(folder), Vec::new());
         let handle = match connection.session.opendir(&name).await {
             Err(error) if has_status(&error, StatusCode::NoSuchFile) => return Ok(found),
             opened => opened.map_err(|error| of_file(&name, error))?.handle,
@@ -62,21 +74,13 @@ impl Sftp {
                 Err(error) if has_status(&error, StatusCode::Eof) => break,
                 read => read.map_err(|error| of_file(&name, error))?.files,
             };
-            for file in
-                files.iter().filter(|file| !file.filename.starts_with('.') && !file.filename.contains(UNFINISHED))
-            {
-                let path = folder.clone().join(file.filename.as_str());
-                match file.attrs.is_dir() {
-                    true => found.common_prefixes.push(path),
-                    false => found.objects.push(meta(path, &file.attrs)),
-                }
-            }
+            found.extend(files.into_iter().filter(|file| !file.filename.starts_with('.')));
         }
         connection.session.close(handle).await.map_err(|error| of_file(&name, error))?;
         Ok(found)
     }
 
-    pub(super) async fn remove(&self, path: &Path) -> Result<()> {
+    pub(in crate::data::backup) async fn remove(&self, path: &Path) -> Result<()> {
         let (connection, name) = (self.connect().await?, self.name(path));
         connection.session.remove(&name).await.map_err(|error| of_file(&name, error))?;
         for folder in self.folders_of(path).into_iter().rev() {
