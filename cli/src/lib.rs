@@ -68,6 +68,10 @@ pub fn main() -> ExitCode {
 }
 
 fn exit_code(error: &anyhow::Error) -> u8 {
+    #[cfg(feature = "server")]
+    if let Some(code) = role::exit_code_if_removed(error) {
+        return code;
+    }
     let refused = error.downcast_ref::<ClientError>();
     if error.is::<Usage>() || refused.is_some_and(ClientError::is_wrong_usage) {
         WRONG_USAGE

@@ -33,6 +33,22 @@ fn ends_shut_out(cluster: &mut Cluster, at: usize) -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn the_service_of_a_controller_that_is_shut_out_does_not_restart_it() -> Result<()> {
+    let unit = include_str!("../../ansible/roles/pontoon/templates/pontoon-controller.service.j2");
+    let variables = unit.lines().filter_map(|line| line.strip_prefix("Environment=")?.split_once('='));
+    let mut cluster = Cluster::start(Options::process())?;
+    until_controllers_are_machines(&cluster)?;
+    cluster.controllers[2].kill()?;
+    cluster.run(&["controller", "remove", cluster.controller_name(2)])?.ok()?;
+    let former = &mut cluster.controllers[2];
+    former.with_from_now_on(variables.map(|(name, value)| (name.into(), value.into())).collect());
+    former.restart()?;
+    let code = until("it to end by itself", PATIENCE, || former.exit_code()?.context("it still runs"))?;
+    ensure!(unit.contains(&format!("RestartPreventExitStatus={code}\n")), "{code}: {}", former.log_tail());
+    Ok(())
+}
+
 /// Its data is no longer that of the cluster, although no leader answers it.
 #[test]
 fn a_controller_that_was_removed_does_not_begin_a_cluster_of_its_own() -> Result<()> {

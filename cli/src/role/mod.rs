@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use clap::Args;
+use pontoon_controller::ControllerError;
 use pontoon_kit::{CancellationToken, telemetry};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -55,6 +56,16 @@ pub fn controller(config: &Path) -> anyhow::Result<()> {
     // The Raft log and the snapshots contain the authority's key and all environment variables.
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
     run_process(|stop| run_controller(config, stop))
+}
+
+/// The exit code with which a controller that is no longer a member tells its service not to restart it.
+pub(crate) fn exit_code_if_removed(error: &anyhow::Error) -> Option<u8> {
+    match error.downcast_ref()? {
+        ControllerError::Removed { .. } | ControllerError::ShutOut { .. } => {
+            std::env::var("PONTOON_EXIT_CODE_IF_REMOVED").ok()?.parse().ok()
+        }
+        _ => None,
+    }
 }
 
 /// Runs an agent until SIGTERM, SIGINT or SIGHUP.

@@ -84,8 +84,8 @@ pub enum ControllerError {
     #[error(
         "controller {name} has stopped: another controller of its cluster says that its certificate is revoked, so it is \
          no longer a member. This is expected if it was removed (`pontoon controller remove`), or if the cluster was restored \
-         or recovered (`pontoon backup restore`, `pontoon controller recover`). To use this machine again, move its data folder away \
-         and let it join with a new token"
+         or recovered (`pontoon rescue`, `pontoon backup restore`, `pontoon controller recover`). To use this \
+         machine again, move its data folder away and let it join with a new token"
     )]
     ShutOut { name: ControllerName },
     /// A task that must always run has ended: it is safer to restart than to continue without it.
