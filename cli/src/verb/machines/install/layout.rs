@@ -27,6 +27,7 @@ pub(super) struct Layout {
     balancers: BTreeSet<SiteName>,
     /// Machines that `machine add` has set up as the first of their site, and so could give a controller.
     candidates: Vec<(SiteName, Destination)>,
+    has_backups: bool,
 }
 
 impl Layout {
@@ -42,6 +43,8 @@ impl Layout {
             (is_first && host.state == HostState::Up).then(|| (host.site.clone(), address))
         };
         Ok(Self {
+            // Only for advice, and old controllers lack the endpoint.
+            has_backups: client.send(call::show_backups()).await.is_ok_and(|backups| backups.is_some()),
             voters: sites(votes),
             learners: sites(|one| one.role == ControllerRole::Learner),
             waiting: controllers.iter().find(|one| one.wants_vote).map(|one| one.name.clone()),
@@ -93,6 +96,9 @@ impl Layout {
 
     /// Whether a quorum and a balancer would be left without any one site.
     pub(super) fn summary(&self) -> String {
+        if self.is_single_server() && self.has_backups {
+            return "If this server is lost, `pontoon rescue` rebuilds it from its backups.".to_owned();
+        }
         if self.is_single_server() {
             return "Set up backups with `pontoon backup set`, so that `pontoon rescue` can rebuild this server."
                 .to_owned();
@@ -171,5 +177,13 @@ mod tests {
     fn machines_without_a_site_share_three_controllers() {
         assert_eq!(add("main main main main"), ("cab ca ca a".into(), false));
         assert_eq!(add("main y main z"), ("cab cab a cab".into(), true));
+    }
+
+    #[test]
+    fn a_single_server_is_told_to_set_up_backups_only_if_it_has_none() {
+        for has_backups in [false, true] {
+            let layout = Layout { voters: vec!["x".parse().unwrap()], has_backups, ..Layout::default() };
+            assert_eq!(layout.summary().contains("Set up backups"), !has_backups);
+        }
     }
 }
