@@ -116,6 +116,8 @@ bad_input() {
     make_machine new
     must on laptop sh -c "sed 's/^passphrase = \"./passphrase = \"x/' $kit >/root/wrong.txt"
     refused "the passphrase does not open" rescue /root/wrong.txt "root@${ip[new]}"
+    refused "Access Key Id" into laptop env AWS_SECRET_ACCESS_KEY=other \
+        pontoon rescue --package /srv/release --yes $kit "root@${ip[new]}" --access-key other </dev/null
     refused "is not a recovery kit" rescue /etc/os-release "root@${ip[new]}"
     refused "a rescue needs empty machines" rescue $kit "root@${ip[old]}"
     refused "still runs, and writes to the backup target" rescue $kit "root@${ip[new]}"
@@ -146,10 +148,10 @@ disaster() {
     lost_at=$(date +%s)
     must docker kill "$lab-old"
     must on laptop systemctl stop ticks
-    # As long as it takes somebody to notice.
-    sleep 75
     from=$SECONDS
     rescue $kit "root@${ip[new]}" >/dev/null 2>&1 &
+    # For so long it watches the target.
+    sleep 75
     until_true "the controller is restored" on new test -e /var/lib/pontoon/controller/rescue.json
     must on laptop pkill -KILL -x pontoon
     wait $! || true

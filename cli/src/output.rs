@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
+use pontoon_api::traffic::dns::DnsRecord;
 use pontoon_kit::clock;
 use serde::Serialize;
 
@@ -176,6 +177,10 @@ pub fn exactly(duration: Duration) -> String {
 /// The value, or a dash.
 pub fn or_none<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| NONE.to_owned(), |value| value.to_string())
+}
+
+pub fn dns_records(all: &[DnsRecord]) -> String {
+    table(["NAME", "TYPE", "VALUE"], all.iter().map(|one| [one.name.clone(), one.kind.to_string(), one.value.clone()]))
 }
 
 #[cfg(test)]

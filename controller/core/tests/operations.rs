@@ -222,7 +222,7 @@ fn take_move(world: &mut World, id: OperationId) -> Option<AdvanceOperation> {
         let advance = match next(&world.state, &row, &world.input()) {
             Next::Advance(advance) => advance,
             Next::Prepare => Advance::Begin(prepare(step)),
-            Next::Wait(_) | Next::Pipe { .. } | Next::Drill => {
+            Next::Wait(_) | Next::Trouble(_) | Next::Pipe { .. } | Next::Drill => {
                 work(world);
                 continue;
             }

@@ -14,6 +14,7 @@ use pontoon_model::*;
 
 use crate::backups::{URL, set_target};
 use crate::common::{World, assignment, refused};
+use crate::operations::{finish_task, operation, store, volume_tasks};
 
 pub fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
     text.parse().unwrap()
@@ -61,7 +62,10 @@ fn circumstances(world: &World, is_rehearsal: bool) -> Circumstances {
 
 /// With the host `host`, and before the operation.
 fn rebuilt(host: &str, is_rehearsal: bool) -> World {
-    let mut world = before();
+    rebuilt_from(before(), host, is_rehearsal)
+}
+
+fn rebuilt_from(mut world: World, host: &str, is_rehearsal: bool) -> World {
     let state = world.state.clone().into_next_epoch(None, world.now).into_rescue(&circumstances(&world, is_rehearsal));
     world.restart_from(State::from_records(state.to_records().map(Result::unwrap)).unwrap());
     world.silent.push(name("old"));
@@ -121,7 +125,8 @@ fn databases_come_back_first_then_volumes_then_the_other_apps() {
 #[test]
 fn a_restore_that_fails_stops_no_other_and_is_the_only_one_to_be_repeated() {
     let mut world = rebuilt("new", false);
-    assert_eq!(rescue(&mut world, "db").1, Some(Stop::failed("db has no data: it is damaged")));
+    let Some(Stop::Failed { reason, .. }) = rescue(&mut world, "db").1 else { panic!("it has not failed") };
+    assert!(reason.starts_with("db has no data: it is damaged") && reason.contains("db restore db"), "{reason}");
     assert_eq!(running(&world), ["blog", "shop"]);
     assert_eq!(rescue(&mut world, ""), (vec![r#"db after ["blog", "shop"]"#.to_owned()], None));
 }
@@ -156,5 +161,74 @@ fn the_inventory_names_what_is_missing_from_the_target() {
     assert!(of(&[1], true).gaps.is_empty());
     assert!(of(&[2], true).gaps.concat().starts_with("blog gets older data"));
     assert!(of(&[1, 2], true).gaps.concat().starts_with("blog stays down"));
+    for gap in [of(&[2], false).gaps, of(&[1, 2], true).gaps].concat() {
+        assert!(gap.contains("pontoon "), "no way to the rest: {gap}");
+    }
     assert_eq!(of(&[], false).gaps.iter().filter(|gap| gap.contains("until it is deployed again")).count(), 3);
+}
+
+#[test]
+fn names_below_the_name_servers_need_no_records_and_the_lost_servers_are_forgotten() {
+    let mut world = before();
+    world.apply(ChangeSettings { base_domain: "apps.example.org".into() }).unwrap();
+    world.apply(ServeZone { is_on: true }).unwrap();
+    let lost = ZoneBalancer { addresses: [name("192.0.2.1")].into(), port: 80, is_name_server: true };
+    let zone = Zone { name: "apps.example.org".into(), balancers: [(name("old"), lost)].into(), ..Zone::default() };
+    world.apply(NoteZone { zone }).unwrap();
+    for domain in ["example.org", "my.store.apps.example.org"] {
+        world.apply(AddDomain { app: name("shop"), domain: name(domain) }).unwrap();
+    }
+    let (state, circumstances) = (world.state.clone().into_next_epoch(None, world.now), circumstances(&world, false));
+    let found = inventory(&state, &circumstances, &[].into(), &|_| true, world.now);
+    assert_eq!(Vec::from_iter(found.host_names), ["example.org"]);
+    assert_eq!(state.into_rescue(&circumstances).edge().zone().unwrap().name_servers().count(), 0);
+}
+
+/// Rescues `world` with `blog` in the trash, and takes that out. Returns how that has ended; no time passes.
+fn undelete_after_rescue(mut world: World, host: &str, is_rehearsal: bool) -> (World, Option<Stop>) {
+    world.apply(DestroyApp { name: name("blog") }).unwrap();
+    world.converge();
+    let mut world = rebuilt_from(world, host, is_rehearsal);
+    assert_eq!(rescue(&mut world, "").1, None);
+    let deletion = world.state.trash().next().unwrap().clone();
+    let plan = steps::undelete(&world.state, &deletion, vec![name("blog")], Author::Cluster);
+    let id = store(&mut world, plan, Some(vec![Undelete { deletion: deletion.id }.into()]));
+    for _ in 0..20 {
+        world.converge();
+        volume_tasks(&world).iter().for_each(|(app, task)| finish_task(&mut world, app, task));
+        let row = operation(&world, id);
+        if let Some(outcome) = row.outcome {
+            return (world, outcome.stop);
+        }
+        if let Next::Advance(advance) = next(&world.state, &row, &world.input()) {
+            world.apply(AdvanceOperation { operation: id, step: row.step, advance }).unwrap();
+        }
+    }
+    panic!("it is stuck: {:?}", next(&world.state, &operation(&world, id), &world.input()));
+}
+
+#[test]
+fn an_app_that_was_in_the_trash_of_the_lost_cluster_gets_its_data_from_the_target() {
+    for (host, is_rehearsal) in [("new", true), ("new", false), ("old", false)] {
+        let (world, stop) = undelete_after_rescue(before(), host, is_rehearsal);
+        assert_eq!((stop, running(&world)), (None, vec!["blog", "db", "shop"]));
+        let last = world.state.copies_of(&name("blog")).unwrap().ended.last().unwrap();
+        assert!(matches!(last.action, VolumeAction::Restore { snapshot: 2, .. }), "{last:?}");
+    }
+}
+
+#[test]
+fn an_app_from_that_trash_without_a_backup_fails_at_once_and_says_what_to_do() {
+    let mut world = World::with_apps();
+    add_host(&mut world, "old");
+    set_target(&mut world);
+    world.build_with_volume(&name("blog")).unwrap();
+    world.converge();
+    let (mut world, Some(Stop::Failed { reason, .. })) = undelete_after_rescue(world, "new", false) else {
+        panic!("it runs")
+    };
+    assert!(reason.starts_with("blog has no data") && reason.contains("volume remove data --app blog"), "{reason}");
+    world.apply(RemoveVolume { app: name("blog"), volume: "data".into() }).unwrap();
+    world.converge();
+    assert_eq!(running(&world), ["blog"]);
 }

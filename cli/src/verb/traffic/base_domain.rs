@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
 use pontoon_api::call;
-use pontoon_api::traffic::dns::{BaseDomain, DnsRecord, SetNameServers};
+use pontoon_api::traffic::dns::{BaseDomain, SetNameServers};
 use pontoon_api::traffic::edge::SetBaseDomain;
 
 use crate::args::{Format, parse_base_domain};
-use crate::output::{self, table};
+use crate::output::{self, dns_records};
 use crate::session::Session;
 
 /// Until the leader has told the balancers their addresses, and they have opened their port.
@@ -73,10 +73,6 @@ pub(super) async fn run(session: &Session, BaseArgs { domain, name_servers }: Ba
     Ok(())
 }
 
-pub(super) fn records(all: &[DnsRecord]) -> String {
-    table(["NAME", "TYPE", "VALUE"], all.iter().map(|one| [one.name.clone(), one.kind.to_string(), one.value.clone()]))
-}
-
 fn show(BaseDomain { name, name_servers, records: all, faults, cloudflare, notes }: &BaseDomain) -> String {
     let lines =
         |what, all: &[String]| String::from_iter(all.iter().map(|one| format!("\n{what}: {}", output::one_line(one))));
@@ -89,7 +85,7 @@ fn show(BaseDomain { name, name_servers, records: all, faults, cloudflare, notes
     };
     format!(
         "Apps are served at APP.{name}. That needs these records at your DNS provider:\n\n{}\n{}{}{}\n{verdict}",
-        records(all),
+        dns_records(all),
         lines("problem", faults),
         lines("note", notes),
         lines("kept up to date at Cloudflare", cloudflare)

@@ -110,7 +110,7 @@ async fn add(session: &Session, args: &DomainArgs) -> anyhow::Result<()> {
     })?;
     match &added.records {
         Some(records) if session.format == Format::Table && !records.is_empty() => {
-            output::note(&format!("create these DNS records:\n\n{}", base_domain::records(records)));
+            output::note(&format!("create these DNS records:\n\n{}", output::dns_records(records)));
             // An alias is a single record.
             if records.len() > 1 {
                 output::note(

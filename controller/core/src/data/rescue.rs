@@ -60,6 +60,30 @@ pub(crate) fn attempt(state: &State, row: &VolumesRow, since: u64) -> Result<Vol
     }
 }
 
+/// Why these volumes have not come back, and what brings their app back.
+pub(crate) fn why_without_data(state: &State, row: &VolumesRow, since: u64) -> String {
+    let app = &row.app;
+    let why = attempt(state, row, since).err().unwrap_or_else(|| "no host could take it in time".into());
+    let next_step = match newest_copy(state, row) {
+        Some(_) => how_to_restore(state, app),
+        None => how_to_start_empty(row),
+    };
+    format!("{app} has no data: {why}; {next_step}")
+}
+
+pub(crate) fn how_to_restore(state: &State, app: &AppName) -> String {
+    let restore = match state.service(app) {
+        Some(_) => format!("`pontoon db restore {app} NUMBER`"),
+        None => format!("`pontoon volume restore NUMBER --app {app}`"),
+    };
+    format!("`pontoon volume show --app {app}` lists its backups, and {restore} restores one")
+}
+
+pub(crate) fn how_to_start_empty(VolumesRow { app, volumes, .. }: &VolumesRow) -> String {
+    let commands = Vec::from_iter(volumes.keys().map(|name| format!("`pontoon volume remove {name} --app {app}`")));
+    format!("it starts empty after {}", commands.join(" and "))
+}
+
 /// Whether the leader has yet to find out which files are missing from the target.
 pub(crate) fn awaits_check(state: &State) -> bool {
     state.backups().is_some_and(|row| row.check.files_at.is_none())

@@ -11,7 +11,7 @@ use pontoon_model::{AppName, BuildId, Deployment, EndedTask, Phase, Timestamp, V
 
 use super::commands::Advance;
 use super::next::{COMPLETE, Next, begin_with, fail, follow_build, follow_watched_deployment, wait};
-use super::returning::{self, Returning};
+use super::returning;
 use super::steps::of_app;
 use crate::builds::commands::DeployImage;
 use crate::data::commands::StartVolumeTask;
@@ -20,6 +20,8 @@ use crate::state::State;
 
 /// After the failure. If the cluster was without a leader for longer, the previous image has served requests again meanwhile.
 const RESTORE_WITHIN: Duration = Duration::from_secs(60);
+/// For the apps to run again after that restore. The update has failed either way.
+const RETURN_WITHIN: Duration = Duration::from_secs(120);
 
 pub fn plan(state: &State, app: &AppName, author: Author) -> Result<Plan, Rejected> {
     state.image_build(app)?;
@@ -83,9 +85,12 @@ pub(super) fn follow_deploy(
         return wait(format!("the new image has failed; {}", task.action));
     }
     let stopped = state.apps_of_owner(owner).into_iter().filter_map(|app| Some(&**state.app(app)?));
-    match restore_of(state, app, begun).map(|task| returning::follow(state, stopped, now.since(task.at))) {
-        Some(Returning::Wait(what)) => wait(format!("the new image has failed; {what}")),
-        Some(Returning::Over(_)) | None => result,
+    let Some(restore) = restore_of(state, app, begun) else { return result };
+    let waited = now.since(restore.at);
+    match returning::follow(state, &Vec::from_iter(stopped), restore.id, waited) {
+        Next::Wait(what) => wait(format!("the new image has failed; {what}")),
+        Next::Trouble(what) if waited < RETURN_WITHIN => wait(format!("the new image has failed; {what}")),
+        _ => result,
     }
 }
 

@@ -12,6 +12,7 @@ mod next;
 pub mod rescue;
 mod returning;
 pub mod steps;
+mod troubles;
 mod undo;
 
 use std::collections::BTreeSet;
@@ -22,12 +23,15 @@ use crate::planner::PlanInput;
 use crate::state::State;
 
 pub use next::{Next, next};
+pub use troubles::Troubles;
 
 /// Something that the leader should be doing now. It stops doing what [`jobs`] no longer lists.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Job {
     /// Does what [`next()`] says. The position tells this job from the next one of the same operation.
     Advance { operation: OperationId, step: usize, has_begun: bool },
+    /// Fails the operation; see [`Troubles`].
+    GiveUp { operation: OperationId, step: usize, why: String },
     /// See [`Next::Pipe`].
     Pipe(OperationId),
     /// See [`Next::Drill`].
@@ -38,7 +42,7 @@ pub enum Job {
 
 pub fn jobs(state: &State, input: &PlanInput) -> BTreeSet<Job> {
     let of_operations = state.running_operations().filter_map(|operation| match next(state, operation, input) {
-        Next::Wait(_) => None,
+        Next::Wait(_) | Next::Trouble(_) => None,
         Next::Pipe { .. } => Some(Job::Pipe(operation.id)),
         Next::Drill => Some(Job::Drill(operation.id)),
         Next::Advance(_) | Next::Prepare => Some(Job::Advance {

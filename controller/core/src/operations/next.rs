@@ -10,8 +10,7 @@ use pontoon_model::{
 };
 
 use super::commands::{Advance, StepCommand};
-use super::returning::{self, Returning};
-use super::{image_update, import, rescue};
+use super::{image_update, import, rescue, returning};
 use crate::apps::commands::{ChangeEnv, RunOneOff};
 use crate::apps::commands::{Rollback, RollbackFiles};
 use crate::data::commands::StartVolumeTask;
@@ -22,8 +21,6 @@ use crate::state::State;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);
-/// How long a member or a replica may be in trouble. It covers a restart of its agent.
-const REPLICA_PATIENCE: Duration = Duration::from_secs(150);
 /// How long a rotation waits for a servo with the old password that nothing is going to stop.
 const OLD_SERVO_PATIENCE: Duration = Duration::from_secs(120);
 
@@ -31,6 +28,8 @@ const OLD_SERVO_PATIENCE: Duration = Duration::from_secs(120);
 pub enum Next {
     /// Says what the step is at, for people.
     Wait(String),
+    /// Says what is wrong. The operation fails if that lasts; see [`Troubles`](super::Troubles).
+    Trouble(String),
     Advance(Advance),
     /// The leader must make the commands that begin the step, since that needs its keys or its files.
     Prepare,
@@ -75,7 +74,9 @@ pub fn next(state: &State, operation: &Operation, input: &PlanInput) -> Next {
     match (&next, time_limit(step)) {
         (Next::Advance(_), _) | (_, None) => next,
         (_, Some(limit)) if waited < limit => next,
-        (Next::Wait(what), Some(limit)) => fail(format!("{step} took over {} minutes: {what}", limit.as_secs() / 60)),
+        (Next::Wait(what) | Next::Trouble(what), Some(limit)) => {
+            fail(format!("{step} took over {} minutes: {what}", limit.as_secs() / 60))
+        }
         (_, Some(limit)) => fail(format!("{step} took over {} minutes; see the leader's log", limit.as_secs() / 60)),
     }
 }
@@ -150,6 +151,8 @@ fn begin(state: &State, operation: &Operation, step: &Step) -> Next {
         Step::Import { service, source, replace } => {
             begin_with([RunOneOff { app: service.clone(), command: import::loader(source, *replace) }.into()])
         }
+        // The first step has taken them out of the trash.
+        Step::Undelete { .. } if operation.step > 0 => begin_with([]),
         Step::CopyProject { .. } | Step::DeployProject { .. } | Step::Undelete { .. } => {
             fail("it was started without its commands")
         }
@@ -188,7 +191,7 @@ fn follow(state: &State, operation: &Operation, step: &Step, begun: &Begun, now:
             Some(build) => follow_build(state, build),
             None => fail("its build was removed"),
         },
-        Step::Replicate { service } => follow_replicas(state, service, waited),
+        Step::Replicate { service } => follow_replicas(state, service),
         Step::BackUp { service } => {
             follow_task(state, state.data_owner(service), begun).unwrap_or_else(|| match newest_state(state, service) {
                 Some(Backup { until: Some(_), .. }) => COMPLETE,
@@ -216,11 +219,8 @@ fn follow(state: &State, operation: &Operation, step: &Step, begun: &Begun, now:
         Step::UpdateRoles { .. } | Step::CopyProject { .. } | Step::LeadOutside { .. } => COMPLETE,
         Step::Drill(_) => Next::Drill,
         Step::Undelete { apps, .. } => {
-            match returning::follow(state, apps.iter().filter_map(|app| Some(&**state.app(app)?)), waited) {
-                Returning::Wait(what) => wait(what),
-                Returning::Over(down) if down.is_empty() => COMPLETE,
-                Returning::Over(down) => fail(down.join(". ")),
-            }
+            let apps = Vec::from_iter(apps.iter().filter_map(|app| Some(&**state.app(app)?)));
+            returning::follow_undeleted(state, &apps, begun.index, waited)
         }
         Step::RescueData => rescue::progress::of_data(state, begun.index),
         Step::RescueApps => rescue::progress::of_apps(state, operation.begun[0].index, waited),
@@ -295,7 +295,7 @@ fn follow_start(state: &State, service: &AppName) -> Next {
     }
 }
 
-fn follow_replicas(state: &State, service: &AppName, waited: Duration) -> Next {
+fn follow_replicas(state: &State, service: &AppName) -> Next {
     let trouble = if let Some(row) = state.replication_of(service) {
         let members = Members { state, row };
         if members.is_settled() {
@@ -319,7 +319,7 @@ fn follow_replicas(state: &State, service: &AppName, waited: Duration) -> Next {
     } else {
         return fail(format!("somebody has made {service} a single server again"));
     };
-    if waited < REPLICA_PATIENCE { wait(trouble) } else { fail(trouble) }
+    Next::Trouble(trouble)
 }
 
 fn follow_old_servos(state: &State, service: &AppName, waited: Duration) -> Next {

@@ -4,32 +4,42 @@ use std::time::Duration;
 
 use pontoon_model::{App, Servo, ServoStatus};
 
+use super::next::{COMPLETE, Next, fail, wait};
+use crate::data::rescue;
 use crate::state::State;
 
-/// For a servo that fails at first because its database is still starting.
-const PATIENCE: Duration = Duration::from_secs(120);
 /// For a host that builds base images.
 const START_TIMEOUT: Duration = Duration::from_secs(45 * 60);
 
-pub(super) enum Returning {
-    /// Says for whom.
-    Wait(String),
-    /// Why some do not run, in sentences.
-    Over(Vec<String>),
+/// Apps whose data was lost with the former cluster are not waited for. `since` is as for [`rescue::attempt`].
+pub(super) fn follow(state: &State, apps: &[&App], since: u64, waited: Duration) -> Next {
+    let mut lost = rescue::outstanding(state);
+    lost.retain(|row| apps.iter().any(|app| *state.data_owner(&app.name) == row.app));
+    let has_data = |app: &App| lost.iter().all(|row| row.app != *state.data_owner(&app.name));
+    let down = Vec::from_iter(apps.iter().filter(|app| has_data(app) && is_down(state, app)));
+    let is_starting = down.iter().any(|app| servos(state, app).any(is_first_start));
+    if is_starting && waited < START_TIMEOUT {
+        let names = Vec::from_iter(down.iter().map(|app| app.name.as_str()));
+        return wait(format!("waiting for {}", names.join(", ")));
+    }
+    let mut failures = Vec::from_iter(lost.iter().map(|row| rescue::why_without_data(state, row, since)));
+    failures.extend(down.iter().map(|app| why_down(state, app)));
+    if failures.is_empty() {
+        COMPLETE
+    } else if down.is_empty() {
+        fail(failures.join(". "))
+    } else {
+        Next::Trouble(failures.join(". "))
+    }
 }
 
-pub(super) fn follow<'a>(state: &'a State, apps: impl Iterator<Item = &'a App>, waited: Duration) -> Returning {
-    let down = Vec::from_iter(apps.filter(|app| is_down(state, app)));
-    let is_first_start =
-        |servo: &Servo| servo.restarts == 0 && !servo.status.is_up() && !matches!(servo.status, ServoStatus::Exited(_));
-    let is_starting = down.iter().any(|app| servos(state, app).any(is_first_start));
-    if !down.is_empty() && waited < if is_starting { START_TIMEOUT } else { PATIENCE } {
-        return Returning::Wait(format!(
-            "waiting for {}",
-            Vec::from_iter(down.iter().map(|app| app.name.as_str())).join(", ")
-        ));
-    }
-    Returning::Over(down.iter().map(|app| why_down(state, app)).collect())
+/// Apps that are scaled to zero are back whatever their data.
+pub(super) fn follow_undeleted(state: &State, apps: &[&App], since: u64, waited: Duration) -> Next {
+    if apps.iter().any(|app| is_down(state, app)) { follow(state, apps, since, waited) } else { COMPLETE }
+}
+
+fn is_first_start(servo: &Servo) -> bool {
+    servo.restarts == 0 && !servo.status.is_up() && !matches!(servo.status, ServoStatus::Exited(_))
 }
 
 fn servos<'a>(state: &'a State, app: &'a App) -> impl Iterator<Item = &'a Servo> {
@@ -46,7 +56,7 @@ fn is_down(state: &State, app: &App) -> bool {
 fn why_down(state: &State, app: &App) -> String {
     let name = &app.name;
     match servos(state, app).find_map(|servo| servo.last_exit.as_ref()) {
-        Some(exit) => format!("{name} does not start: it {exit}"),
-        None => format!("{name} does not run; see `pontoon ps --app {name}`"),
+        Some(exit) => format!("{name} does not start: it {exit}; see `pontoon logs --app {name}`"),
+        None => format!("{name} does not run yet; see `pontoon ps --app {name}`"),
     }
 }

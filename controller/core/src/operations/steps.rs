@@ -7,7 +7,9 @@ use pontoon_model::operations::{Author, Backup, ImportSource, Kind, Plan, Servic
 use pontoon_model::{AppName, HostName, Link, ProjectName, VolumeAction};
 use pontoon_model::{Deleted, Deletion};
 
+use crate::data::rescue::{attempt, outstanding};
 use crate::state::State;
+use crate::trash::commands::Undelete;
 
 /// What a new service gets after its first start.
 #[derive(Debug, Clone, Default)]
@@ -108,11 +110,28 @@ pub fn drill(drill: Drill, author: Author) -> Plan {
 }
 
 /// `apps` are those that come back.
-pub fn undelete(deletion: &Deletion, apps: Vec<AppName>, author: Author) -> Plan {
+pub fn undelete(state: &State, deletion: &Deletion, apps: Vec<AppName>, author: Author) -> Plan {
     let app = apps.first().filter(|_| matches!(deletion.what, Deleted::App(_))).cloned();
     let project = deletion.project.clone().unwrap_or_else(ProjectName::of_other_apps);
-    let steps = vec![Step::Undelete { what: deletion.what.clone(), apps }];
+    let mut steps = restores_after_rescue(state, deletion, &apps);
+    if !steps.is_empty() {
+        // No app can be waited for before it has its data.
+        steps.insert(0, Step::Undelete { what: deletion.what.clone(), apps: Vec::new() });
+    }
+    steps.push(Step::Undelete { what: deletion.what.clone(), apps });
     Plan { kind: Kind::Undelete, app, project, author, steps, created: Vec::new() }
+}
+
+/// A rescue does not restore the volumes of what is in the trash.
+fn restores_after_rescue(state: &State, deletion: &Deletion, apps: &[AppName]) -> Vec<Step> {
+    let Ok(after) = state.after(&[Undelete { deletion: deletion.id }.into()]) else { return Vec::new() };
+    let mut lost = outstanding(&after);
+    lost.retain(|row| apps.iter().any(|app| *after.data_owner(app) == row.app));
+    let restores = lost.into_iter().filter_map(|row| {
+        let action = attempt(&after, row, after.index()).ok()?;
+        Some(Step::Volumes { app: row.app.clone(), action })
+    });
+    restores.collect()
 }
 
 pub fn rescue(author: Author) -> Plan {

@@ -3,6 +3,7 @@
 mod machines;
 mod older_disks;
 mod simulation;
+mod troubles;
 mod two_members;
 
 use std::time::Duration;

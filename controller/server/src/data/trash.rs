@@ -75,7 +75,7 @@ pub(crate) async fn restore(
         deletion.ok_or_else(|| ApiError::not_found(format!("{id} is not in the trash; see `pontoon trash list`")))?;
     check_role(&caller, &state, deletion, Role::Admin)?;
     let (notes, apps) = state.preview_undelete(id)?;
-    let plan = steps::undelete(deletion, apps, caller.as_author());
+    let plan = steps::undelete(&state, deletion, apps, caller.as_author());
     let Applied { index, body } =
         cluster.start_operation(key, plan, Some(vec![Undelete { deletion: id }.into()])).await?;
     Ok(Applied { index, body: Undeleted { operation: body.id, notes } })

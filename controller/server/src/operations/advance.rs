@@ -48,7 +48,7 @@ impl Operator {
     async fn take(&self, state: &State, operation: &Operation, next: Next) -> ApiResult<()> {
         let Some(step) = operation.current() else { return Ok(()) };
         let advance = match next {
-            Next::Wait(_) | Next::Pipe { .. } | Next::Drill => return Ok(()),
+            Next::Wait(_) | Next::Trouble(_) | Next::Pipe { .. } | Next::Drill => return Ok(()),
             Next::Advance(Advance::Begin(commands)) => {
                 authorize(state, operation, step)?;
                 Advance::Begin(commands)

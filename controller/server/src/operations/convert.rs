@@ -100,7 +100,7 @@ fn step(state: &State, row: &Operation, position: usize) -> api::OperationStep {
 fn progress(state: &State, row: &Operation, waiting: &WaitReasons) -> Option<String> {
     let step = row.current()?;
     let what = match next(state, row, &PlanInput { now: state.time(), leader_since: state.time() }) {
-        Next::Wait(what) => what,
+        Next::Wait(what) | Next::Trouble(what) => what,
         Next::Pipe { .. } => "loading".to_owned(),
         Next::Drill => match row.measured.as_deref() {
             None => "trying the probes".to_owned(),

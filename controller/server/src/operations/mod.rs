@@ -13,7 +13,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use pontoon_core::PlanInput;
-use pontoon_core::operations::{Job, jobs};
+use pontoon_core::operations::{Job, Troubles, jobs};
 use pontoon_kit::next_tick;
 use pontoon_model::Timestamp;
 use tokio::time::sleep;
@@ -45,8 +45,14 @@ impl LeaderTask for Operator {
         let mut feed = self.api.cluster.feed.clone();
         let leader_since = feed.now();
         let mut running: BTreeMap<Job, AbortOnDropHandle<()>> = BTreeMap::new();
+        let mut troubles = Troubles::default();
         loop {
-            let wanted = jobs(&feed.snapshot(), &PlanInput { now: feed.now(), leader_since });
+            let wanted = {
+                let (state, input) = (feed.snapshot(), PlanInput { now: feed.now(), leader_since });
+                let mut wanted = jobs(&state, &input);
+                wanted.extend(troubles.overdue(&state, &input));
+                wanted
+            };
             running.retain(|job, task| wanted.contains(job) && !task.is_finished());
             for job in wanted {
                 let start = |job: &Job| {
@@ -70,6 +76,15 @@ impl Operator {
             Job::Advance { operation, .. } => {
                 if let Err(error) = self.advance(operation, leader_since).await {
                     tracing::warn!(%operation, error = error.into_detail().message, "cannot advance an operation; retrying");
+                    sleep(RETRY).await;
+                }
+            }
+            Job::GiveUp { operation, step, why } => {
+                let state = self.api.cluster.feed.snapshot();
+                let Some(row) = state.operation(operation).filter(|row| row.step == step) else { return };
+                if let Err(error) = self.fail(row, &why).await {
+                    let error = error.into_detail().message;
+                    tracing::warn!(%operation, error, "cannot store the failure of an operation; retrying");
                     sleep(RETRY).await;
                 }
             }

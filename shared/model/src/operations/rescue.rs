@@ -33,6 +33,8 @@ pub struct Inventory {
     pub gaps: Vec<String>,
     /// What will be different, in sentences.
     pub notes: Vec<String>,
+    /// The former cluster's last write, by its own clock, if the target was watched and no other has followed.
+    pub silent_since: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +128,7 @@ mod tests {
             parts: vec![part("db", Some("amd64")), part("shop", None)],
             gaps: Vec::new(),
             notes: Vec::new(),
+            silent_since: None,
         };
         let room = |architecture: &str, memory, disk| Room {
             architecture: architecture.parse().unwrap(),

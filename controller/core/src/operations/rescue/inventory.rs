@@ -30,14 +30,16 @@ pub fn inventory(
     let base = has_records.then(|| format!("*.{}", state.header.settings.base_domain));
     let is_changeable = |host: &String| circumstances.base_domain.as_ref().is_none_or(|own| !host.ends_with(own));
     let dashboard = edge.dashboard().map(|address| address.host.clone()).filter(is_changeable);
+    let is_answered_by_balancers = |host: &str| edge.zone().is_some_and(|zone| zone.contains(host));
     Inventory {
         cluster: state.trust().founding().map(|founding| founding.cluster.clone()).unwrap_or_default(),
         stored_at,
         accounts: state.users().count(),
         certificates: edge.certificates().count(),
-        host_names: custom.chain(base).chain(dashboard).collect(),
+        host_names: custom.chain(base).chain(dashboard).filter(|host| !is_answered_by_balancers(host)).collect(),
         parts: owners.into_iter().map(|owner| part(&state, owner)).collect(),
         gaps,
+        silent_since: None,
         notes: notes(before, circumstances),
     }
 }
@@ -83,14 +85,19 @@ fn written_on(state: &State, owner: &AppName, snapshot: &VolumeSnapshot) -> Opti
 fn gap_in_data(whole: &State, state: &State, owner: &AppName) -> Option<String> {
     let row = state.volumes_of(owner).filter(|_| state.releases_with_volumes(owner).next().is_some())?;
     let (expected, found) = (rescue::newest_copy(whole, row), rescue::newest_copy(state, row));
+    let (restore, start_empty) = (rescue::how_to_restore(state, owner), rescue::how_to_start_empty(row));
+    let put_back = format!("If you can put them back, run `pontoon backup check`; then {restore}");
     Some(match (expected, found) {
-        _ if state.primary_of(owner).is_some() => {
-            format!("{owner} is a standby, which has no backups; remove it, and add a new one")
-        }
-        (None, _) => format!("{owner} stays down: the target has no backup of its data"),
-        (_, None) => format!("{owner} stays down: the files of its backups are missing from the target"),
+        _ if state.primary_of(owner).is_some() => format!(
+            "{owner} is a standby, which has no backups; run `pontoon db remove {owner} --no-backup`, and add a new one"
+        ),
+        (None, _) => format!("{owner} stays down: the target has no backup of its data; {start_empty}"),
+        (_, None) => format!(
+            "{owner} stays down: the files of its backups are missing from the target. {put_back}. \
+             Otherwise {start_empty}"
+        ),
         (Some(expected), Some(found)) if found.at < expected.at => {
-            format!("{owner} gets older data: files of its newest backup are missing from the target")
+            format!("{owner} gets older data: files of its newest backup are missing from the target. {put_back}")
         }
         _ => return None,
     })
@@ -99,7 +106,11 @@ fn gap_in_data(whole: &State, state: &State, owner: &AppName) -> Option<String> 
 fn gap_in_app(app: &App, release: &Release, has_bundle: &dyn Fn(&Digest) -> bool) -> Option<String> {
     let name = &app.name;
     if !release.blobs_for(None).all(|blob| has_bundle(&blob.digest)) {
-        Some(format!("{name} stays down until it is deployed again: the target does not have its build"))
+        let command = match release.settings.service {
+            Some(_) => format!("`pontoon db update {name}`"),
+            None => "`pontoon deploy`".to_owned(),
+        };
+        Some(format!("{name} stays down until it is deployed again with {command}: the target does not have its build"))
     } else if !release.settings.container.host.is_empty() {
         Some(format!(
             "{name} was granted access to a lost host; it stays down until `pontoon project grant` names a new one"
@@ -133,10 +144,7 @@ fn notes(before: &State, circumstances: &Circumstances) -> Vec<String> {
         )
     });
     let zone = before.edge().zone().filter(|_| circumstances.base_domain.is_none()).map(|zone| {
-        format!(
-            "the name servers of {} get new addresses; `pontoon domain base` then prints the records to change",
-            zone.name
-        )
+        format!("the name servers of {} get new addresses; the rescue ends with the records to change", zone.name)
     });
     unbound.chain(replicated).chain(zone).chain(base).chain(folder).collect()
 }

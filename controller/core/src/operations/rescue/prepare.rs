@@ -52,6 +52,11 @@ impl State {
         for name in Vec::from_iter(self.balancers.keys().cloned()) {
             self.remove_balancer(&name);
         }
+        self.change_edge(|edge| {
+            if let Some(zone) = &mut edge.zone {
+                Arc::make_mut(zone).balancers.clear();
+            }
+        });
         // A new machine may get the name of an old one, and must not start what that ran.
         for servo in Vec::from_iter(self.servos.values().cloned()) {
             self.stop_servo_now(&servo);

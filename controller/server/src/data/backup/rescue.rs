@@ -42,6 +42,8 @@ pub struct Request {
     pub fences_running: bool,
     /// Those of the new machines.
     pub sites: BTreeSet<SiteName>,
+    /// From the [`Inventory`] of the same command, so that the target is watched only once.
+    pub silent_since: Option<Timestamp>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -116,10 +118,14 @@ impl Rescuer {
     }
 
     /// Refused if the former cluster still runs, unless the request allows for that. May wait for [`SILENCE`].
-    pub fn check_former_cluster(&self) -> Result<(), RescueError> {
-        match self.request.is_rehearsal || self.request.fences_running || self.falls_silent(Duration::ZERO)? {
-            true => Ok(()),
-            false => Err(RescueError::StillWrites(self.cluster.clone())),
+    /// Returns [`Inventory::silent_since`].
+    pub fn check_former_cluster(&self) -> Result<Option<Timestamp>, RescueError> {
+        if self.request.is_rehearsal || self.request.fences_running {
+            return Ok(None);
+        }
+        match self.watch_for_silence(Duration::ZERO, self.request.silent_since)? {
+            Some(last_write) => Ok(Some(last_write)),
+            None => Err(RescueError::StillWrites(self.cluster.clone())),
         }
     }
 
@@ -128,14 +134,14 @@ impl Rescuer {
         if self.request.is_rehearsal {
             return self.restore_state(place, finish);
         }
-        self.check_former_cluster()?;
+        let silent_since = self.check_former_cluster()?;
         let fence = Target::fence(&self.cluster, &self.writer.folder);
         let was_fenced = self.runtime.block_on(self.target.is_fenced(&self.cluster, &self.writer.folder))?;
         let text = "`pontoon rescue` has replaced this cluster. While this file exists, it writes nothing here.\n";
         self.runtime.block_on(self.target.put(&fence, Bytes::from_static(text.as_bytes())))?;
-        let restored = match self.falls_silent(SILENCE) {
-            Ok(true) => self.restore_state(place, finish),
-            Ok(false) => Err(RescueError::IgnoresFence(self.cluster.clone())),
+        let restored = match self.watch_for_silence(SILENCE, silent_since) {
+            Ok(Some(_)) => self.restore_state(place, finish),
+            Ok(None) => Err(RescueError::IgnoresFence(self.cluster.clone())),
             Err(error) => Err(error.into()),
         };
         if let Err(error) = &restored
@@ -162,25 +168,25 @@ impl Rescuer {
         Ok(())
     }
 
-    /// Whether the former cluster writes nothing for [`SILENCE`]. It may go on for `grace` before that.
-    fn falls_silent(&self, grace: Duration) -> Result<bool, TargetError> {
+    /// The former cluster's last write, once no other has followed for [`SILENCE`]; `None` if it writes after `grace`.
+    /// `known` is the result of an earlier watch. The times are by another clock, so they say nothing about age.
+    fn watch_for_silence(&self, grace: Duration, known: Option<Timestamp>) -> Result<Option<Timestamp>, TargetError> {
         let last_write = || {
             let writers = self.runtime.block_on(self.target.writers_in(&self.writer.folder, &self.cluster))?;
             Ok::<_, TargetError>(writers.iter().map(|writer| writer.wrote_at).max().unwrap_or_default())
         };
         let (started, mut seen, mut seen_at) = (Instant::now(), last_write()?, Instant::now());
-        // By our own clock, too, since the other one may be ahead.
-        while Timestamp(clock::unix_millis()).since(seen) < SILENCE && seen_at.elapsed() < SILENCE {
+        while known != Some(seen) && seen_at.elapsed() < SILENCE {
             sleep(POLL);
             let newest = last_write()?;
             if newest != seen {
                 if started.elapsed() > grace {
-                    return Ok(false);
+                    return Ok(None);
                 }
                 (seen, seen_at) = (newest, Instant::now());
             }
         }
-        Ok(true)
+        Ok(Some(seen))
     }
 
     fn find(&self) -> Result<Found, TargetError> {
@@ -250,5 +256,46 @@ impl Rescuer {
             ..row.target.clone()
         };
         Ok(Circumstances { is_rehearsal, target, sites, base_domain: (self.new_domain)(&state.settings().base_domain) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Stores a backup by a clock that is years behind ours.
+    fn write_backup(target: &Path, second: u32) {
+        std::fs::write(target.join(format!("home-20200101T0000{second:02}Z.backup")), "").unwrap();
+    }
+
+    fn rescuer(target: &Path) -> Rescuer {
+        let request = serde_json::json!({
+            "kit": { "url": target, "passphrase": "p" }, "is_rehearsal": false, "fences_running": false, "sites": [],
+        });
+        Rescuer::open(serde_json::from_value(request).unwrap(), Box::new(|_| None)).unwrap()
+    }
+
+    #[test]
+    fn a_running_cluster_is_noticed_whatever_its_clock_says() {
+        let target = tempfile::tempdir().unwrap();
+        write_backup(target.path(), 0);
+        let path = target.path().to_owned();
+        let checking = std::thread::spawn(move || rescuer(&path).check_former_cluster());
+        for second in (1..60).take_while(|_| !checking.is_finished()) {
+            write_backup(target.path(), second);
+            sleep(Duration::from_secs(1));
+        }
+        let checked = checking.join().unwrap();
+        assert!(matches!(checked, Err(RescueError::StillWrites(_))), "{checked:?}");
+    }
+
+    #[test]
+    fn a_target_that_has_not_changed_since_the_survey_is_not_watched_again() {
+        let target = tempfile::tempdir().unwrap();
+        write_backup(target.path(), 0);
+        let (mut rescuer, started) = (rescuer(target.path()), Instant::now());
+        rescuer.request.silent_since = Some(rescuer.writer.wrote_at);
+        assert_eq!(rescuer.check_former_cluster().unwrap(), rescuer.request.silent_since);
+        assert!(started.elapsed() < SILENCE);
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! This process only does what needs SSH. The first machine reads the target, and the new cluster restores the data.
 
+mod dns;
 mod report;
 mod source;
 
@@ -89,11 +90,12 @@ pub fn run(args: &RescueArgs, global: &GlobalArgs) -> anyhow::Result<()> {
     let (kit, started) = (args.source.kit()?, Instant::now());
     let (machines, request, inventory) = block_on(async {
         let machines = inspect(args).await?;
-        let request = json!({
+        let mut request = json!({
             "kit": kit, "writer": args.writer, "backup": args.backup, "is_rehearsal": args.rehearse, "fences_running": args.fence,
             "sites": BTreeSet::from_iter(machines.iter().map(|one| &one.machine.site)),
         });
         let inventory = survey(args, &machines, &request.to_string()).await?;
+        request["silent_since"] = json!(inventory.silent_since);
         Ok((machines, request.to_string(), inventory))
     })?;
     let surveyed = started.elapsed();
@@ -169,7 +171,10 @@ async fn survey(args: &RescueArgs, machines: &[Candidate], request: &str) -> any
             first.machine.name
         )
     };
-    progress.now("reading the backup target, and watching it for up to 75 s if the old cluster has just written there");
+    progress.now(match args.rehearse || args.fence {
+        true => "reading the backup target",
+        false => "reading the backup target, and watching it for 75 s to see whether the old cluster still runs",
+    });
     let said = first.step("survey", request, args.timeout).await;
     let inventory: Inventory = add::read_report(&said.map_err(|why| anyhow::anyhow!("{why:#}. {}", left()))?)?;
     drop(progress);
@@ -201,7 +206,8 @@ async fn build_cluster(
 ) -> anyhow::Result<(Client, String)> {
     let (first, progress) = (&machines[0], Progress::start());
     first.remote.install(None, &first.machine, &progress).await?;
-    progress.now(&format!("restoring the controller on {}", first.machine.name));
+    let fencing = if args.fence { "waiting until the old cluster has been silent for 75 s, then " } else { "" };
+    progress.now(&format!("{fencing}restoring the controller on {}", first.machine.name));
     let said =
         first.step("restore", request, args.timeout).await.with_context(|| first.machine.unfinished_message())?;
     let Created { login } = add::read_report(&said)?;

@@ -1,24 +1,18 @@
 //! What a rescue says before it begins, and when it has ended.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use pontoon_api::call;
 use pontoon_model::MemoryBytes;
 use pontoon_model::operations::rescue::{Inventory, Part, Room};
 use serde::Serialize;
-use tokio::net::lookup_host;
-use tokio::time::timeout;
 
 use super::Candidate;
+use super::dns::DnsChanges;
 use crate::client::Client;
 use crate::output::{self, age, counted, exactly, table};
 use crate::progress::size;
-
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
-const LOOKUPS_AT_ONCE: usize = 16;
 
 pub(super) fn list(sentences: &[String]) -> String {
     sentences.iter().map(|sentence| format!("\n  - {}", output::one_line(sentence))).collect()
@@ -52,10 +46,8 @@ pub(super) struct Outcome<'a> {
     context: String,
     seconds: u64,
     base_domain: String,
-    /// Of the balancers, as SSH has dialled them.
-    addresses: BTreeSet<IpAddr>,
-    /// The names that do not lead to those yet.
-    dns_changes: Vec<&'a String>,
+    #[serde(flatten)]
+    dns: DnsChanges,
 }
 
 impl<'a> Outcome<'a> {
@@ -73,24 +65,16 @@ impl<'a> Outcome<'a> {
                 addresses.extend(remote.dialled_ip().await);
             }
         }
-        let change = async |name: &'a String| (!leads_only_to(name, &addresses).await).then_some(name);
-        let changes: Vec<_> = stream::iter(&inventory.host_names).map(change).buffered(LOOKUPS_AT_ONCE).collect().await;
+        let dns = DnsChanges::find(client, &inventory.host_names, addresses).await?;
         let base_domain = client.send(call::show_status()).await?.base_domain;
-        Ok(Self {
-            inventory,
-            context,
-            seconds: took.as_secs(),
-            base_domain,
-            addresses,
-            dns_changes: changes.into_iter().flatten().collect(),
-        })
+        Ok(Self { inventory, context, seconds: took.as_secs(), base_domain, dns })
     }
 
-    pub(super) fn text(&self, is_rehearsal: bool, is_complete: bool) -> String {
-        let Self { inventory: Inventory { cluster, parts, .. }, context, base_domain, .. } = self;
+    pub(super) fn text(&self, is_rehearsal: bool, has_succeeded: bool) -> String {
+        let Self { inventory: Inventory { cluster, parts, gaps, .. }, context, base_domain, .. } = self;
         let names = Vec::from_iter(parts.iter().map(|part| part.name.as_str())).join(", ");
         let took = exactly(Duration::from_secs(self.seconds));
-        let what = match is_complete {
+        let what = match has_succeeded && gaps.is_empty() {
             true => format!(
                 "The cluster {cluster} is back after {took}, with {}.",
                 if names.is_empty() { "no apps" } else { &names }
@@ -104,30 +88,35 @@ impl<'a> Outcome<'a> {
             ),
             false => format!(
                 "You are logged in as context {context}; earlier tokens and passwords work, too.\n\n{}",
-                self.records()
+                self.dns.text(base_domain)
             ),
         };
-        format!("{what} Apps are served at http://APP.{base_domain}/.\n{next}")
-    }
-
-    fn records(&self) -> String {
-        if self.dns_changes.is_empty() {
-            return "No DNS record needs to change.".to_owned();
-        }
-        if self.addresses.is_empty() {
-            let names = Vec::from_iter(self.dns_changes.iter().map(|name| name.as_str())).join(", ");
-            return format!("Point these names to the addresses in `pontoon balancer list`: {names}");
-        }
-        let record = |name: &String, ip: &IpAddr| {
-            [name.clone(), if ip.is_ipv4() { "A" } else { "AAAA" }.to_owned(), ip.to_string()]
+        let rest = match gaps.is_empty() {
+            true => String::new(),
+            false => format!("\n\nThis was missing when the rescue began:{}\n", list(gaps)),
         };
-        let rows = self.dns_changes.iter().flat_map(|name| self.addresses.iter().map(move |ip| record(name, ip)));
-        format!("Replace the A and AAAA records of these names:\n\n{}", table(["NAME", "TYPE", "VALUE"], rows))
+        format!("{what} Apps are served at http://APP.{base_domain}/.{rest}\n{next}")
     }
 }
 
-async fn leads_only_to(name: &str, addresses: &BTreeSet<IpAddr>) -> bool {
-    let Ok(Ok(found)) = timeout(LOOKUP_TIMEOUT, lookup_host((name.replace('*', "any"), 0))).await else { return false };
-    let found = BTreeSet::from_iter(found.map(|address| address.ip()));
-    !found.is_empty() && found.is_subset(addresses)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rescue_with_gaps_is_partial_although_all_apps_run() {
+        let inventory = serde_json::json!({
+            "cluster": "home", "stored_at": 0, "accounts": 0, "certificates": 0, "host_names": [], "parts": [],
+            "gaps": ["blog gets older data; do this"], "notes": [],
+        });
+        let outcome = Outcome {
+            inventory: &serde_json::from_value(inventory).unwrap(),
+            context: "home".into(),
+            seconds: 1,
+            base_domain: "apps.test".into(),
+            dns: DnsChanges::default(),
+        };
+        let text = outcome.text(false, true);
+        assert!(text.contains("only partly back") && text.contains("- blog gets older data; do this"), "{text}");
+    }
 }

@@ -94,8 +94,7 @@ fn begin(
     let rescuer = Rescuer::open(request, Box::new(new_domain))?;
     let record = Record { url, is_rehearsal, inventory: rescuer.survey()? };
     if let Step::Survey = step {
-        rescuer.check_former_cluster()?;
-        return Ok(record.inventory);
+        return Ok(Inventory { silent_since: rescuer.check_former_cluster()?, ..record.inventory });
     }
     let own =
         Member { id: new_id(), name: machine.name.as_str().parse()?, grpc: SocketAddr::new(ip, listen.grpc_port) };
