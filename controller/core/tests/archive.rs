@@ -320,9 +320,24 @@ fn what_is_missing_from_the_target_is_not_restorable_and_is_replaced() {
     let beyond = restore(Some(RecoveryTarget::Time(whole.until)));
     refused(start(&mut world, "db", beyond), RejectedKind::Conflict, "ends before that time");
     assert_eq!(note(&mut world, Some(Loss::Files)), None);
-    refused(start(&mut world, "db", restore(None)), RejectedKind::Conflict, "missing from the backup target");
+    refused(start(&mut world, "db", restore(None)), RejectedKind::Conflict, "snapshot 1 of db is missing from");
     assert_eq!(volumes::next_task(&world.state, world.now).map(|task| task.action), Some(VolumeAction::Snapshot));
     assert_eq!(note(&mut world, None), Some(whole), "its drive is mounted again");
+}
+
+#[test]
+fn a_state_that_has_gone_back_in_time_does_not_know_the_latest_commit() {
+    let mut world = world();
+    begin_series(&mut world, "c");
+    start(&mut world, "db", VolumeAction::Snapshot).unwrap();
+    finish_base(&mut world);
+    append(&mut world, 5);
+    let known = copies(&world).restorable().next().unwrap().until;
+    world.apply(NoteNewerPlace { place: Place::Host(name("c")) }).unwrap();
+
+    let restore = |until| VolumeAction::Restore { snapshot: 1, to: None, until: Some(until), from: None };
+    refused(start(&mut world, "db", restore(RecoveryTarget::Latest)), RejectedKind::Conflict, "gone back in time");
+    start(&mut world, "db", restore(RecoveryTarget::Time(known))).unwrap();
 }
 
 #[test]

@@ -112,6 +112,7 @@ fn an_older_state_leaves_a_newer_place_alone_until_its_next_epoch() {
         for command in writes {
             refused(world.apply(command), RejectedKind::Conflict, "gone back in time");
         }
+        refused(world.apply(KeepOlderVolumes { app: app() }), RejectedKind::Conflict, "the whole cluster");
         let stored = State::from_records(world.state.to_records().map(Result::unwrap)).unwrap();
         assert_eq!(stored.serial_of(&place), PlaceSerial { issued: 1, is_newer: true });
         assert_eq!(stored.into_next_epoch(None, world.input().now).newer_places().count(), 0);

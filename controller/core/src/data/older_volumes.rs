@@ -213,9 +213,10 @@ impl State {
 
     pub(crate) fn keep_older_volumes(&mut self, KeepOlderVolumes { app }: &KeepOlderVolumes) -> Outcome {
         if self.older_volumes(app).is_none() {
-            return Err(Rejected::conflict(format!(
-                "the volumes of {app} have not gone back in time, so there is nothing to choose"
-            )));
+            return Err(Rejected::conflict(match self.newer_places().next() {
+                Some(_) => "the whole cluster has gone back in time; `pontoon status` gives the choice".to_owned(),
+                None => format!("the volumes of {app} have not gone back in time, so there is nothing to choose"),
+            }));
         }
         self.make_idle(app)?;
         self.discard_replica(app, "it was the replica, and is newer than the volumes that were kept", None);

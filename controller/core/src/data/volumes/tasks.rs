@@ -261,6 +261,12 @@ impl State {
                 )));
             }
         }
+        if until == Some(RecoveryTarget::Latest) && self.serial_of(&snapshot.location.place).is_newer {
+            return Err(Rejected::conflict(format!(
+                "this cluster has gone back in time, and does not know the latest commits of {source}; `pontoon \
+                 status` says how to get them"
+            )));
+        }
         until.map_or(Ok(()), |target| self.check_target(source, snapshot, target))?;
         if let Some(primary) = self.primary_of(app) {
             return Err(Rejected::conflict(format!(
