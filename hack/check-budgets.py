@@ -39,7 +39,7 @@ def unoptimized_build(messages: Iterable[str]) -> dict[str, float]:
         sys.exit("budgets: cargo has not built the binary; `make program` shows why")
     ours = [file for one in built if one["target"]["name"].startswith("pontoon_") for file in one["filenames"]]
     return {
-        "our own unoptimized code": sum(section_bytes(file, (".text",)) for file in ours if file.endswith(".rlib")) / MB,
+        "our unoptimized code": sum(section_bytes(file, (".text",)) for file in ours if file.endswith(".rlib")) / MB,
         "the unoptimized binary": section_bytes(binary, (".text", ".rodata", ".data")) / MB,
     }
 

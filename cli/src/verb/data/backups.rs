@@ -177,6 +177,9 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
             "warning: snapshots of {app} are in {url}, and can only be restored while that is the target"
         ));
     }
+    for finding in client.send(call::show_backups()).await?.into_iter().flat_map(|row| row.findings) {
+        output::note(&format!("warning: {finding}"));
+    }
     Ok(output::print(format, &set, |set| set.passphrase.clone())?)
 }
 

@@ -57,7 +57,7 @@ pub async fn run(args: &RecoverArgs) -> anyhow::Result<()> {
     if !args.force {
         refuse_if_cluster_is_alive(&config, &copy, &args.config).await?;
     }
-    output::note(&warning(&config, &copy));
+    output::note(&warning_for_older_state(&copy).unwrap_or_else(|| warning(&config, &copy)));
     if !args.yes && !confirmed()? {
         bail!("nothing was changed");
     }
@@ -153,6 +153,16 @@ fn advice_about_others(count: usize, unknown: &[&str]) -> String {
         ));
     }
     advice.join("\n  ")
+}
+
+/// For the only controller of a cluster that has gone back in time.
+fn warning_for_older_state(copy: &StoreContents) -> Option<String> {
+    let place = copy.state.newer_places().next().filter(|_| copy.members.len() == 1)?.describe();
+    Some(format!(
+        "This cluster has gone back in time, and will go on with its older data. The newer data stays in {place}, but \
+         apps will not have it.\n\nTo use the newer data instead, start the controller again, and follow \
+         `pontoon status`.\n"
+    ))
 }
 
 fn warning(config: &Config, copy: &StoreContents) -> String {

@@ -94,7 +94,9 @@ fn not_taken_over(state: &State, row: &BackupsRow) -> Option<Problem> {
     }
     let what = "this cluster was restored, and deletes none of the former cluster's snapshots in the backup target";
     let problem = Problem::new(Warning, Kind::BackupsNotTakenOver, Problem::CLUSTER, what);
-    Some(problem.next_step("if that cluster is gone for good, run `pontoon backup take-over`"))
+    Some(problem.next_step(
+        "if that cluster is gone for good, run `pontoon backup take-over`, which gives up any newer data that it had",
+    ))
 }
 
 fn kit_not_saved(state: &State, row: &BackupsRow) -> Option<Problem> {

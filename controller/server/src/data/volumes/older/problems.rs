@@ -35,16 +35,25 @@ pub(crate) fn of_volumes(state: &State, VolumesRow { app, host, .. }: &VolumesRo
     if state.older_volumes(app).is_none() {
         return replaced(state, app);
     }
-    let message = format!("its volumes on {host} have gone back in time, as after a return to a disk image");
+    let mut message = format!("its volumes on {host} have gone back in time, as after a return to a disk image");
+    if let Some(error) = error_of_last_restore(state, app) {
+        message += &format!(". The last attempt to use a copy failed: {error}");
+    }
     let step = match state.volume_task(app) {
         Some(task) => format!("wait; it is {}", task.action),
         None => format!(
-            "it runs on the older files, and no copies are made until you choose. {}; \
+            "it has the older files, and no copies are made until you choose. {}; \
              `pontoon volume keep --app {app}` goes on with the older files",
             to_newer(state, app)
         ),
     };
     Some(Problem::of_app(Critical, Kind::VolumeWentBack, app, message).next_step(step))
+}
+
+fn error_of_last_restore<'a>(state: &'a State, app: &AppName) -> Option<&'a str> {
+    let task = state.copies_of(app)?.ended.last()?;
+    let uses_copy = matches!(task.action, VolumeAction::Restore { .. } | VolumeAction::UseReplica { .. });
+    task.error.as_deref().filter(|_| uses_copy)
 }
 
 fn to_newer(state: &State, app: &AppName) -> String {
