@@ -24,7 +24,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Turn scheduled backups on, write the recovery kit, and print the passphrase that decrypts them
-    Set(SetArgs),
+    Set(Box<SetArgs>),
     /// Print the recovery kit, with which `pontoon rescue` rebuilds the cluster on empty machines
     Kit {
         /// Confirm that you have saved it outside the cluster, instead of printing it
@@ -89,7 +89,7 @@ pub struct NowArgs {
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let (client, format) = (&session.client, session.format);
     match verb {
-        Verb::Set(args) => set(session, args).await?,
+        Verb::Set(args) => set(session, *args).await?,
         Verb::Kit { saved: true } => {
             session.change(call::confirm_recovery_kit(), "the recovery kit is confirmed as saved".into()).await?
         }
