@@ -56,6 +56,11 @@ impl State {
         for app in Vec::from_iter(self.copies().map(|row| row.app.clone())) {
             self.begin_new_history(&app);
         }
+        // A primary may have gone back with this state, and must not be elected without the other members.
+        self.doubt_standbys();
+        for row in Vec::from_iter(self.replications().cloned()) {
+            row.members.values().for_each(|member| self.touch_assignment(&member.host));
+        }
         Ok(Reply::Done)
     }
 }

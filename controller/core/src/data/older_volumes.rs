@@ -164,6 +164,8 @@ impl State {
         let newest = copies.into_iter().flatten().max_by_key(|copy| copy.serial);
         let newest = newest.filter(|copy| copy.serial > note.found).ok_or_else(changed)?;
         let is_source_up = self.volumes_of(app).is_some_and(|row| self.host_is(&row.host, HostState::Up));
+        // With a timeline of its own, it would win any election.
+        let may_have_forked = note.may_have_changed && self.may_have_missed_an_election(app);
         match holder.role {
             // It may still be the newest copy that is left.
             Role::Replica if !is_source_up => {
@@ -176,7 +178,7 @@ impl State {
                 }
             }),
             Role::Standby(_) => self.doubt_standby(app),
-            Role::Source if self.has_every_commit_twice(app) => self.doubt_primary(app),
+            Role::Source if self.has_every_commit_twice(app) && !may_have_forked => self.doubt_primary(app),
             Role::Source => {
                 // Without any serial, the folders may be the newest, and have only lost the agent's notes.
                 let has_nothing_new = !note.may_have_changed && (1..newest.began).contains(&note.found);

@@ -35,3 +35,36 @@ fn a_member_that_has_gone_back_in_time_decides_no_election() {
         }
     }
 }
+
+#[test]
+fn a_state_that_has_gone_back_with_the_primary_waits_for_the_other_member() {
+    let mut cluster = Cluster::with_layout(&THREE_SITES, Layout::Two);
+    run_until_settled(&mut cluster);
+    cluster.run(5);
+    let (older, newer) = (primary(&cluster), standbys(&cluster).remove(0));
+    cluster.lose(&newer);
+    cluster.go_back(&name(&older), 10);
+    cluster.world.apply(NoteNewerPlace { place: Place::Storage(crate::backups::URL.into()) }).unwrap();
+    cluster.run(20);
+    cluster.mend();
+    cluster.run(20);
+    assert!(cluster.members().is_settled(), "{:?}", cluster.members().row);
+    assert_eq!(cluster.lost(), [0; 0]);
+}
+
+#[test]
+fn an_older_primary_that_another_controller_may_have_used_wins_no_election() {
+    let mut cluster = Cluster::with_layout(&THREE_SITES, Layout::Two);
+    run_until_settled(&mut cluster);
+    let (app, older, newer) = (name("db"), primary(&cluster), standbys(&cluster).remove(0));
+    let world = &mut cluster.world;
+    let note = older_on(world, "db", &older, CopyKind::Wal { history: 1 });
+    world.state = world.state.clone().into_next_epoch(None, world.input().now);
+    world.apply(NoteOlderFolders { may_have_changed: true, ..note }).unwrap();
+
+    assert!(world.state.older_volumes(&app).is_some());
+    let kept = world.state.copies_of(&app).unwrap().leftovers.last().unwrap();
+    assert_eq!((&kept.location.place, kept.delete_at), (&Place::Host(name(&newer)), None));
+    let more_members = SetReplicated { app, replicated: true, layout: Layout::Three };
+    refused(world.apply(more_members), RejectedKind::Conflict, "gone back in time");
+}

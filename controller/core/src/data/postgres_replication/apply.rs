@@ -23,6 +23,9 @@ const KEPT_AFTER_REMOVAL: Duration = Duration::from_secs(24 * 3600);
 impl State {
     pub(crate) fn set_replicated(&mut self, SetReplicated { app, replicated, layout }: &SetReplicated) -> Outcome {
         self.app_or_reject(app)?;
+        if *replicated {
+            self.check_volumes_not_older(app)?;
+        }
         match (self.replication_of(app).cloned(), replicated) {
             (None, true) => {
                 self.check_replicable(app, *layout)?;
@@ -230,7 +233,7 @@ impl State {
         Some(())
     }
 
-    /// For a state from a backup: whether the standbys were up to date then says nothing about now.
+    /// For a state from a backup or a disk image: whether the standbys were up to date then says nothing about now.
     pub(crate) fn doubt_standbys(&mut self) {
         let could_be_alone = |row: &&Arc<ReplicationRow>| {
             row.term.stage != Stage::Single && (row.layout != Layout::Three || row.term.protection != Protection::Full)
@@ -245,6 +248,12 @@ impl State {
     pub(crate) fn has_every_commit_twice(&self, app: &AppName) -> bool {
         let Some(row) = self.replicated(app) else { return false };
         !matches!(row.term.stage, Stage::Single | Stage::Securing) && !row.term.protection.has_single_copy()
+    }
+
+    /// Whether a controller with an older state may have elected the primary alone, before this state was recovered.
+    /// A backup target would have told that controller to wait.
+    pub(crate) fn may_have_missed_an_election(&self, app: &AppName) -> bool {
+        self.backups().is_none() && self.replicated(app).is_some_and(|row| row.term.protection == Protection::Unknown)
     }
 
     /// For a primary that has gone back in time: an election with all members finds the newest.
