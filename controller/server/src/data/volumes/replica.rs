@@ -116,8 +116,10 @@ impl Copier {
 
 /// `None` if the app is to have no replica.
 pub(crate) fn describe(state: &State, app: &AppName) -> Option<volumes::Replica> {
-    let (failover, row) = volume_replica::wanted(state, app).zip(state.volumes_of(app))?;
     let replica = volume_replica::current(state, app);
+    // The replica of older volumes stays until a person has chosen, also if it was turned off.
+    let until_choice = replica.and(state.older_volumes(app)).map(|_| pontoon_model::Failover::Manual);
+    let (failover, row) = volume_replica::wanted(state, app).or(until_choice).zip(state.volumes_of(app))?;
     let is_down = |host: &&HostName| !state.host_is(host, HostState::Up);
     let down = [Some(&row.host), replica.map(|replica| &replica.host)].into_iter().flatten().find(is_down);
     let error = down.map(|host| format!("{host} is down")).or_else(|| match replica {

@@ -82,8 +82,8 @@ fn replaced(state: &State, app: &AppName) -> Option<Problem> {
         clock::rfc3339(time.0 / 1000)
     );
     let step = format!(
-        "{} keeps the older files in volumes/{}; copy what you need, and run `pontoon volume prune --app {app}`",
-        old.place, old.path
+        "`pontoon volume show --app {app}` lists the folders with the older files; copy what you need, and run \
+         `pontoon volume prune --app {app}`"
     );
     Some(Problem::of_app(Warning, Kind::OlderVolumeReplaced, app, message).next_step(step))
 }
