@@ -38,7 +38,7 @@ enum Verb {
     Download(DownloadArgs),
     /// Restore a cluster from a backup, on a new first controller
     #[cfg(feature = "server")]
-    Restore(restore::RestoreArgs),
+    Restore(Box<restore::RestoreArgs>),
     /// Needs the full Pontoon; this binary is only the client
     #[cfg(not(feature = "server"))]
     #[command(hide = true, disable_help_flag = true)]
