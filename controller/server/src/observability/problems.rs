@@ -61,7 +61,8 @@ pub(crate) fn of_cluster(
     }
     problems.extend(network::all(state, &reports.controllers, &reports.network));
     problems.extend(crate::projects::network::problems(state));
-    problems.extend(volumes::older::problems::of_state(state));
+    // If another controller has the newer state, no rescue is needed.
+    problems.extend(volumes::older::problems::of_state(state).filter(|_| this.diverged.is_empty()));
     problems.extend(backup::problems::all(state, now));
     problems.extend(traffic::problems::all(state, now, acme_by_dns));
     problems.extend(log_drain::problems::all(state));

@@ -81,7 +81,10 @@ fn diverged(own: &ControllerName, other: &ControllerName) -> Problem {
         "the controllers {own} and {other} each have changes that the other lacks, as after a return to a disk image. \
          Both keep their data, and exchange none"
     );
-    let step = format!("stop the one whose state you do not want. For the other: {RECOVER}");
+    let step = format!(
+        "choose this first. To keep the newer state, stop the controller whose disk was put back, whatever its term \
+         and index. For the other: {RECOVER}"
+    );
     Problem::new(Critical, Kind::ControllerDiverged, other, message).next_step(step)
 }
 
