@@ -172,3 +172,6 @@ pub const UNDONE_ROLLBACKS: u32 = 7;
 
 /// From this level on a drill also asks for an app by its name.
 pub const DRILLS_BY_NAME: u32 = 7;
+
+/// From this level on the core refuses changes that break its rules, and projects have ids (decision 0061).
+pub const RULES: u32 = 7;
