@@ -109,13 +109,19 @@ pub fn can_overlap(spec: &ServoSpec) -> bool {
         && (spec.group.is_none() && spec.member.is_none() && spec.container.host.privileges().next().is_none())
 }
 
-/// Whether `other` is a servo of the same app that is on its way out. It may write to the volumes until it has ended, and the lock files of
-/// databases do not work across containers.
+/// Whether `other` is on its way out, and may write to the same volumes until it has ended. The lock files of databases
+/// do not work across containers. In a group it may be of another service: one that was renamed, or has given them up.
 fn is_predecessor(other: &Container, assigned: Option<&&ServoSpec>, spec: &ServoSpec) -> bool {
-    match assigned {
-        Some(old) => old.app == spec.app && !old.one_off && !old.desired.is_run(),
-        None => other.origin.as_ref().is_some_and(|origin| origin.app == spec.app),
+    let Some(old) = assigned else {
+        let is_related = |origin: &Origin| origin.app == spec.app || origin.data_owner == *spec.data_owner();
+        return other.origin.as_ref().is_some_and(is_related);
+    };
+    if old.app == spec.app {
+        return !old.one_off && !old.desired.is_run();
     }
+    // Services that share a volume do not wait for each other's requests to drain.
+    let shares_folder = || old.volumes.values().any(|one| spec.volumes.values().any(|own| own.folder == one.folder));
+    old.desired == Desired::Stop && shares_folder()
 }
 
 fn action_for(spec: &ServoSpec, have: Option<&Container>, now: Timestamp) -> Option<Action> {

@@ -138,3 +138,22 @@ fn a_servo_with_volumes_starts_only_after_its_predecessor_has_ended() {
     }
     assert!(starts(Some(Desired::Run), &[container(1, State::Running)]), "the app was scaled to two");
 }
+
+#[test]
+fn a_service_starts_on_a_volume_only_after_another_service_that_is_being_stopped_has_left_it() {
+    let group = pontoon_model::GroupSpec { name: "wiki".parse().unwrap(), aliases: [].into(), local_names: [].into() };
+    let mount = pontoon_model::VolumeMount { folder: "wiki/data.1".into(), must_exist: true };
+    let service = |id, app: &str| ServoSpec {
+        app: app.parse().unwrap(),
+        group: Some(group.clone()),
+        volumes: [("/data".into(), mount.clone())].into(),
+        ..spec(id)
+    };
+    let (old, new) = (service(1, "wiki-db"), service(2, "wiki-postgres"));
+    let have = [Container { origin: Some(Origin::of(&old)), ..container(1, State::Running) }];
+    let starts = |desired: Option<Desired>| {
+        let old = desired.map(|desired| ServoSpec { desired, ..old.clone() });
+        diff(&assignment(old.into_iter().chain([new.clone()]).collect()), &have, NOW).contains(&Action::Start(new.id))
+    };
+    assert_eq!([None, Some(Desired::Stop), Some(Desired::Run)].map(starts), [false, false, true]);
+}
