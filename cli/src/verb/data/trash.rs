@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::bail;
 use clap::Subcommand;
 use pontoon_api::call;
 use pontoon_api::data::trash::Deletion;
@@ -59,23 +59,33 @@ pub fn run(verb: Verb, global: &GlobalArgs) -> anyhow::Result<()> {
 
 async fn restore(session: &Session, which: &str) -> anyhow::Result<()> {
     let all = session.client.send(call::list_trash().linearizable()).await?;
-    let found =
-        choose(&all, which).with_context(|| format!("{which} is not in the trash; see `pontoon trash list`"))?;
+    let found = choose(&all, which)?;
     let undeleted = session.client.send(call::undelete(found.id)).await?;
     undeleted.notes.iter().for_each(|note| output::note(&format!("warning: {note}")));
     operation::until_done(&session.client, undeleted.operation).await?;
     Ok(output::print(session.format, &undeleted, |_| format!("brought back {}", found.what))?)
 }
 
-/// Of those with this name the newest, and the one that brings back most.
-fn choose<'a>(newest_first: &'a [Deletion], which: &str) -> Option<&'a Deletion> {
-    let rank = |one: &&Deletion| match one.what {
-        Deleted::App(_) | Deleted::Project(_) => 0,
-        Deleted::Volume(_) => 1,
-        Deleted::Files(_) => 2,
+/// Of those with this name, the one that brings back most. Between equals a person must choose.
+fn choose<'a>(all: &'a [Deletion], which: &str) -> anyhow::Result<&'a Deletion> {
+    let rank = |one: &Deletion| match one.what {
+        _ if one.id.to_string() == which => Some(0),
+        _ if one.what.name() != which => (which.parse::<DeletionId>() == Ok(one.id)).then_some(4),
+        Deleted::App(_) | Deleted::Project(_) => Some(1),
+        Deleted::Volume(_) => Some(2),
+        Deleted::Files(_) => Some(3),
     };
-    let by_name = newest_first.iter().filter(|one| one.what.name() == which).min_by_key(rank);
-    by_name.or_else(|| newest_first.iter().find(|one| which.parse::<DeletionId>() == Ok(one.id)))
+    let Some(best) = all.iter().filter_map(rank).min() else {
+        bail!("{which} is not in the trash; see `pontoon trash list`");
+    };
+    match Vec::from_iter(all.iter().filter(|one| rank(one) == Some(best)))[..] {
+        [only] => Ok(only),
+        ref several => bail!(
+            "{which} is in the trash {} times, so nothing was restored; choose one with `pontoon trash restore ID`\n{}",
+            several.len(),
+            list(&Vec::from_iter(several.iter().copied().cloned()))
+        ),
+    }
 }
 
 fn list(all: &[Deletion]) -> String {
@@ -85,4 +95,22 @@ fn list(all: &[Deletion]) -> String {
         [one.id.to_string(), one.what.to_string(), project, format!("{} ago", age(one.deleted_at)), user, left]
     };
     table(["ID", "WHAT", "PROJECT", "DELETED", "BY", "KEPT FOR"], all.iter().map(row))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_is_in_the_trash_twice_is_refused_with_both_ids() {
+        let app = |name: &str| Deleted::App(name.parse().unwrap());
+        let all = [app("db"), app("db"), app("shop"), Deleted::Files("shop".parse().unwrap()), app("del1")];
+        let deletion =
+            |(id, what)| Deletion { id: DeletionId(id), what, project: None, user: None, deleted_at: 0, kept_until: 0 };
+        let all = Vec::from_iter((1..).zip(all).map(deletion));
+        let refusal = choose(&all, "db").unwrap_err().to_string();
+        assert!(refusal.contains("del1") && refusal.contains("del2") && !refusal.contains("del3"), "{refusal}");
+        assert_eq!(["shop", "del1", "2"].map(|which| choose(&all, which).unwrap().id.0), [3, 1, 2]);
+        assert!(choose(&all, "blog").is_err());
+    }
 }
