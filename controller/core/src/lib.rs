@@ -30,10 +30,11 @@ pub mod plan;
 pub mod planner;
 mod projects;
 pub mod revision;
+pub mod rules;
 mod scaling;
 pub mod state;
 pub mod traffic;
-mod trash;
+pub mod trash;
 pub mod view;
 pub mod what_if;
 

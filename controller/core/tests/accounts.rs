@@ -150,7 +150,7 @@ fn the_provider_decides_on_groups_but_brings_no_removed_person_back() {
 #[test]
 fn the_dashboard_and_an_app_never_have_the_same_name() {
     let mut world = world();
-    let domain = |text| AddDomain { app: name("shop"), domain: name(text) };
+    let domain = |text| AddDomain::new(name("shop"), name(text));
     refused(world.apply(CreateApp { name: name("pontoon") }), Conflict, "the dashboard's host name");
     refused(world.apply(domain("pontoon.localhost/sign-in")), Conflict, "the dashboard's host name");
     world.apply(domain("a.example.org/blog")).unwrap();

@@ -27,7 +27,7 @@ fn set(settings: AcmeSettings) -> SetAcme {
 }
 
 fn domain(world: &mut World, app: &str, domain: &str) {
-    world.apply(AddDomain { app: app.parse().unwrap(), domain: domain.parse().unwrap() }).unwrap();
+    world.apply(AddDomain::new(app.parse().unwrap(), domain.parse().unwrap())).unwrap();
 }
 
 fn put(n: u8, names: &[&str], begins: Timestamp, life: Duration, origin: CertificateOrigin) -> PutCertificate {

@@ -8,7 +8,7 @@ use pontoon_model::*;
 use crate::common::{World, refused};
 
 fn add(app: &str, domain: &str) -> AddDomain {
-    AddDomain { app: app.parse().unwrap(), domain: domain.parse().unwrap() }
+    AddDomain::new(app.parse().unwrap(), domain.parse().unwrap())
 }
 
 fn certificate(n: u8) -> PutCertificate {

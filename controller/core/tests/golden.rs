@@ -263,7 +263,7 @@ fn commands() -> Vec<Command> {
         RevokeApiToken { id: TokenId(9) }.into(),
         NoteTokenUse { uses: vec![(TokenId(9), Timestamp(8))] }.into(),
         SetTiming { heartbeat_ms: 250 }.into(),
-        AddDomain { app: app.clone(), domain: domain() }.into(),
+        AddDomain::new(app.clone(), domain()).into(),
         RemoveDomain { app: app.clone(), domain: domain() }.into(),
         SetTraffic { app: app.clone(), traffic: traffic(), after: Some(7) }.into(),
         PutCertificate { certificate: certificate() }.into(),
@@ -492,7 +492,7 @@ fn commands() -> Vec<Command> {
         KeepOlderVolumes { app: name("db") }.into(),
         NoteLosses { losses: [(name("db"), [(2, Some(Loss::Files))].into())].into() }.into(),
         ProtectApp { app: name("db"), is_protected: true }.into(),
-        Undelete { deletion: DeletionId(1) }.into(),
+        Undelete::new(DeletionId(1)).into(),
         Purge {
             deletion: DeletionId(1),
             reason: PurgeReason::SecondFactor { admin: user().email, code: Code::Step(7) },
@@ -522,6 +522,37 @@ fn measured() -> Measured {
     };
     let probes = [Probed::Requests(name("shop")), Probed::Commits(name("db")), Probed::Changes].map(probe).into();
     Measured { isolated_secs: 120, is_returning: true, probes, unprobed: vec!["blog".into()] }
+}
+
+fn rows_with_ids(text: &mut Samples, deletion: Deletion) {
+    let (id, at) = (ProjectId(3), Timestamp(5));
+    let linked = [(name("db"), AppId(4))].into();
+    row(text, "Deletion with ids", &Deletion { owner: Some(id), linked, tokens: 1, ..deletion });
+    row(text, "Operation with ids", &operations::Operation { owner: Some(id), ..operation() });
+    row(text, "Project with ids", &Project { id, has_name_since: 8, ..Project::new(name("team"), at) });
+    let copies = Copies { has_no_project: true, former_project: Some(id), ..Copies::default() };
+    row(text, "CopiesRow with ids", &CopiesRow { app: name("db"), copies });
+    let permits = Permits {
+        volumes: [("data".into(), name("worker"))].into(),
+        links: [id].into(),
+        hosts: [("example.org".into(), id)].into(),
+    };
+    let app = App {
+        id: AppId(4),
+        permits,
+        managed_env: [("KEY".into(), ReleaseNumber(2))].into(),
+        ..App::new(name("web"), at)
+    };
+    row(text, "App with ids", &app);
+    row(text, "AddDomain.near", &AddDomain { near: [id].into(), ..AddDomain::new(name("web"), domain()) });
+    let (project, (services, variables, local_variables, copies, template)) = (name("team"), Default::default());
+    let near = [id].into();
+    let deploy =
+        DeployProject { project, is_group: true, services, variables, local_variables, copies, template, near };
+    row(text, "DeployProject.near", &deploy);
+    let present =
+        PresentVariables { urls: [("URL".into(), "a".into())].into(), shared: [("A".into(), "b".into())].into() };
+    row(text, "Undelete.variables", &Undelete { deletion: DeletionId(1), variables: [(name("web"), present)].into() });
 }
 
 fn operation() -> operations::Operation {
@@ -567,6 +598,7 @@ fn operation() -> operations::Operation {
     };
     operations::Operation {
         id: OperationId(1),
+        owner: None,
         started_at: Timestamp(5),
         plan: Plan {
             kind: Kind::ForkService,
@@ -684,6 +716,7 @@ fn deploy_project() -> DeployProject {
     let Project { name, variables, template, .. } = project();
     let services = ('a'..).map(String::from).zip(plans).collect();
     DeployProject {
+        near: [].into(),
         project: name,
         is_group: true,
         services,
@@ -1514,8 +1547,12 @@ fn golden_bytes_of_every_row() {
         user: Some(user().email),
         members: [(user().email, accounts::Role::Admin)].into(),
         groups: [("ops".into(), accounts::Role::Viewer)].into(),
+        owner: None,
+        linked: [].into(),
+        tokens: 0,
     };
     row(&mut text, "Deletion", &deletion);
+    rows_with_ids(&mut text, deletion.clone());
     row(&mut text, "TrashedRow", &pontoon_core::state::TrashedRow { deletion: deletion.id, record: vec![1, 2] });
     row(&mut text, "WebhooksRow", &WebhooksRow { hooks, notices: vec![notice], told });
     row(&mut text, "OpenPortsRow", &OpenPortsRow { host: name("a"), why: "why".into() });
@@ -1669,7 +1706,7 @@ fn golden_bytes_of_a_state_at_each_level() {
     let label = stamped(IdempotencyKey::born(1, 2), label.into());
     let adopt = stamped(IdempotencyKey::born(1, 3), AdoptApiToken { hash: Digest([0xCD; 32]) }.into());
     let timing = stamped(IdempotencyKey::born(1, 4), SetTiming { heartbeat_ms: 250 }.into());
-    let domain = AddDomain { app: name("web"), domain: domain() };
+    let domain = AddDomain::new(name("web"), domain());
     let domain = stamped(IdempotencyKey::born(1, 5), domain.into());
     let next = [
         vec![raise(2), label],

@@ -252,7 +252,16 @@ fn a_restore_spares_the_services_that_users_have_reached_meanwhile() {
         let (variables, local_variables, copies, template) = Default::default();
         let project = name("wiki");
         world
-            .apply(DeployProject { project, is_group: true, services, variables, local_variables, copies, template })
+            .apply(DeployProject {
+                near: [].into(),
+                project,
+                is_group: true,
+                services,
+                variables,
+                local_variables,
+                copies,
+                template,
+            })
             .unwrap();
         (0..2).for_each(|_| end_build(&mut world, "sha256:old"));
         world.converge();

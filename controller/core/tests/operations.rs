@@ -151,6 +151,7 @@ fn compose_with_database() -> Vec<StepCommand> {
     };
     let action = ServiceAction::Deploy(Box::new((source(&app, ReleaseSettings::default()), change)));
     let deploy = DeployProject {
+        near: [].into(),
         project: name("wiki"),
         is_group: true,
         services: [plan("app", &app, action), plan("db", &db, ServiceAction::Managed)].into(),

@@ -2,6 +2,7 @@
 
 mod previews;
 mod properties;
+mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,7 +91,16 @@ fn begin(world: &mut World, services: &[Service], value: &str) -> Outcome {
 
 fn deploy_plans(world: &mut World, services: BTreeMap<String, ServicePlan>, is_group: bool) -> Outcome {
     let (project, (variables, local_variables, copies, template)) = (name("shop"), Default::default());
-    world.apply(DeployProject { project, is_group, services, variables, local_variables, copies, template })
+    world.apply(DeployProject {
+        near: [].into(),
+        project,
+        is_group,
+        services,
+        variables,
+        local_variables,
+        copies,
+        template,
+    })
 }
 
 fn finish_builds(world: &mut World, failing: &str) {

@@ -215,7 +215,7 @@ fn edge(world: &mut World, app: AppName, what: u8, n: u8) {
     let fingerprint = Digest([n; 32]);
     let newest = world.state.edge().keys().and_then(|row| row.keys.first().map(|key| Digest::of(key.0.as_bytes())));
     let command: Command = match what {
-        0 | 1 => AddDomain { app, domain }.into(),
+        0 | 1 => AddDomain::new(app, domain).into(),
         2 => RemoveDomain { app, domain }.into(),
         3 if n == 2 => {
             let after = Some(world.state.edge().access_of(&app).1);

@@ -24,8 +24,12 @@ pub fn app() -> AppName {
 
 /// Each host is `NAME/SITE`.
 pub fn cluster(hosts: &[&str]) -> World {
+    cluster_at(level::NEWEST, hosts)
+}
+
+pub fn cluster_at(level: u32, hosts: &[&str]) -> World {
     let mut world = World::new();
-    (2..=level::NEWEST).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+    (2..=level).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
     for (host, site) in hosts.iter().map(|host| host.split_once('/').unwrap()) {
         world.host(host, site, MemoryBytes::mib(4096));
         let (incarnation, instance) =

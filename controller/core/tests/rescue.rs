@@ -176,7 +176,7 @@ fn names_below_the_name_servers_need_no_records_and_the_lost_servers_are_forgott
     let zone = Zone { name: "apps.example.org".into(), balancers: [(name("old"), lost)].into(), ..Zone::default() };
     world.apply(NoteZone { zone }).unwrap();
     for domain in ["example.org", "my.store.apps.example.org"] {
-        world.apply(AddDomain { app: name("shop"), domain: name(domain) }).unwrap();
+        world.apply(AddDomain::new(name("shop"), name(domain))).unwrap();
     }
     let (state, circumstances) = (world.state.clone().into_next_epoch(None, world.now), circumstances(&world, false));
     let found = inventory(&state, &circumstances, &[].into(), &|_| true, world.now);
@@ -191,8 +191,9 @@ fn undelete_after_rescue(mut world: World, host: &str, is_rehearsal: bool) -> (W
     let mut world = rebuilt_from(world, host, is_rehearsal);
     assert_eq!(rescue(&mut world, "").1, None);
     let deletion = world.state.trash().next().unwrap().clone();
-    let plan = steps::undelete(&world.state, &deletion, vec![name("blog")], Author::Cluster);
-    let id = store(&mut world, plan, Some(vec![Undelete { deletion: deletion.id }.into()]));
+    let commands = vec![Undelete::new(deletion.id).into()];
+    let plan = steps::undelete(&world.state.after(&commands).unwrap(), &deletion, vec![name("blog")], Author::Cluster);
+    let id = store(&mut world, plan, Some(commands));
     for _ in 0..20 {
         world.converge();
         volume_tasks(&world).iter().for_each(|(app, task)| finish_task(&mut world, app, task));

@@ -197,7 +197,7 @@ fn step(world: &mut World, line: &str) -> Result<String, String> {
             say = done(world.apply(EndSideRelease { app, release, promote: *verb == "promote" }))?;
         }
         ["domain", name, domain] => {
-            say = done(world.apply(AddDomain { app: name.parse().unwrap(), domain: domain.parse().unwrap() }))?;
+            say = done(world.apply(AddDomain::new(name.parse().unwrap(), domain.parse().unwrap())))?;
         }
         ["remove-port", name, port] => {
             say = done(world.apply(RemovePort { app: name.parse().unwrap(), port: port.parse().unwrap() }))?;

@@ -1,5 +1,8 @@
 //! What is deleted can be brought back for 48 hours, and protected apps cannot be deleted.
 
+mod after_other_steps;
+mod rollbacks;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -18,7 +21,7 @@ fn world() -> World {
     world
         .apply(ChangeLinks { app: name("shop"), set: [("db".into(), link)].into(), unset: vec![], env, stage: false })
         .unwrap();
-    world.apply(AddDomain { app: name("shop"), domain: name("shop.example.org") }).unwrap();
+    world.apply(AddDomain::new(name("shop"), name("shop.example.org"))).unwrap();
     let access = Access { allow_from: vec![name("10.0.0.1")], ..Access::default() };
     world.apply(SetAccess { app: name("shop"), access, after: None }).unwrap();
     world.converge();
@@ -41,27 +44,44 @@ fn contents(state: &State) -> Vec<String> {
     state.apps().map(of_app).collect()
 }
 
-fn last(world: &World) -> DeletionId {
+pub fn last(world: &World) -> DeletionId {
     world.state.trash().next_back().unwrap().id
 }
 
-fn destroy(world: &mut World, app: &str) -> DeletionId {
+pub fn destroy(world: &mut World, app: &str) -> DeletionId {
     world.apply(DestroyApp { name: name(app) }).unwrap();
     world.converge();
     last(world)
 }
 
-fn prune(world: &mut World, app: &str) -> DeletionId {
+pub fn prune(world: &mut World, app: &str) -> DeletionId {
     world.apply(PruneVolumes { app: name(app), snapshots: true }).unwrap();
     last(world)
 }
 
+/// As a controller makes it. Here the URL of a service is its password, or `url` if it has none.
+fn with_variables(state: &State, deletion: DeletionId) -> Undelete {
+    let ((returning, restored), mut command) = (state.returning(deletion).unwrap(), Undelete::new(deletion));
+    for one in returning.links {
+        let password = restored.app(&one.link.app).unwrap().env.get(ServiceSettings::PASSWORD).cloned();
+        let url = one.link.variable.map(|variable| (variable, password.unwrap_or("url".into())));
+        command.variables.entry(one.from).or_default().urls.extend(url);
+    }
+    for app in returning.apps {
+        let Some(project) = restored.project(&restored.app(&app).unwrap().project_name()) else { continue };
+        let shared = project.shared.iter().map(|name| (name.clone(), project.variables[name].clone()));
+        command.variables.entry(app).or_default().shared.extend(shared);
+    }
+    command
+}
+
 /// After a restart of the controller. Returns the notes.
-fn undelete(world: &mut World, deletion: DeletionId) -> String {
+pub fn undelete(world: &mut World, deletion: DeletionId) -> String {
     let read = State::from_records(world.state.to_records().map(Result::unwrap)).unwrap();
     assert_eq!(read, world.state);
-    let (notes, _) = world.state.preview_undelete(deletion).unwrap();
-    world.apply(Undelete { deletion }).unwrap();
+    let command = with_variables(&world.state, deletion);
+    let notes = world.state.preview_undelete(&command).unwrap();
+    world.apply(command).unwrap();
     world.converge();
     notes.join("; ")
 }
@@ -122,7 +142,7 @@ fn pruned_files_are_deleted_after_48_hours_and_no_sooner() {
     world.tick(Duration::from_secs(1));
     world.apply(Purge { deletion, reason: PurgeReason::Expired }).unwrap();
     assert_eq!(files_to_delete(&world), 2);
-    refused(world.apply(Undelete { deletion }), RejectedKind::NotFound, "not in the trash");
+    refused(world.apply(Undelete::new(deletion)), RejectedKind::NotFound, "not in the trash");
 }
 
 #[test]
@@ -147,10 +167,10 @@ fn what_has_passed_to_others_meanwhile_stays_theirs() {
             .apply(AddToProject { project: name("other"), app: name(app), create: true, env: [].into(), keep: false })
             .unwrap();
     }
-    refused(world.apply(Undelete { deletion: files }), RejectedKind::Conflict, "belongs to another project now");
-    refused(world.apply(Undelete { deletion: shop }), RejectedKind::Conflict, "in use again");
+    refused(world.apply(Undelete::new(files)), RejectedKind::Conflict, "belongs to another project now");
+    refused(world.apply(Undelete::new(shop)), RejectedKind::Conflict, "in use again");
     destroy(&mut world, "shop");
-    world.apply(AddDomain { app: name("blog"), domain: name("shop.example.org") }).unwrap();
+    world.apply(AddDomain::new(name("blog"), name("shop.example.org"))).unwrap();
     let notes = undelete(&mut world, shop);
     assert!(
         notes.contains("shop does not get shop.example.org back") && notes.contains("shop does not reach db"),
@@ -181,11 +201,14 @@ fn a_removed_volume_comes_back_only_while_its_app_is_stopped() {
     world.apply(RemoveVolume { app: name("blog"), volume: "data".into() }).unwrap();
     let deletion = last(&world);
     scale(&mut world, 1);
-    refused(world.apply(Undelete { deletion }), RejectedKind::Conflict, "scale blog to 0 first");
+    refused(world.apply(Undelete::new(deletion)), RejectedKind::Conflict, "scale blog to 0 first");
     scale(&mut world, 0);
     undelete(&mut world, deletion);
     assert_eq!(world.state.volumes_of(&name("blog")).cloned(), volume);
     assert_eq!(world.state.copies_of(&name("blog")).unwrap().leftovers.len(), 1, "the files in between are set aside");
+    let in_between = last(&world);
+    assert!(undelete(&mut world, in_between).contains("brings those back"));
+    assert_ne!(world.state.volumes_of(&name("blog")).cloned(), volume);
 }
 
 #[test]

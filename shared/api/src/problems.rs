@@ -66,6 +66,11 @@ pub enum ProblemKind {
     PlainBetweenSites,
     ProjectNetworkOpen,
     ProjectDiskFull,
+    /// A host name or a link joins two projects, and nobody has allowed that.
+    ProjectsOverlap,
+    TwoWriters,
+    /// The subject is `APP/VARIABLE`.
+    OldPassword,
     AppServosMissing,
     /// The subject is `APP/PROCESS`, for process types other than `web`.
     ProcessServosMissing,

@@ -25,7 +25,7 @@ pub mod wire;
 pub use access::sealed::{BrokenSeal, Sealed, SealingKey, SealingKeyId, SecretPlace};
 pub use access::token::{ApiToken, Scope, TokenAccess};
 pub use access::trust::{AuthorityRow, Founding, JoinToken, Machine, MachineRole, RevokedKey, Secret};
-pub use apps::app::{App, Authors, Count, Live, Scale, Size};
+pub use apps::app::{App, Authors, Count, Live, Permits, Scale, Size};
 pub use apps::container::{Completion, ContainerSettings, ImageMount, VolumeUse};
 pub use apps::deployment::{BaseImages, Deployment, Phase};
 pub use apps::job::{Job, JobRun, JobsRow};
@@ -39,8 +39,8 @@ pub use base::architecture::Architecture;
 pub use base::collect::CollectMap;
 pub use base::digest::{BlobRef, Digest};
 pub use base::ids::{
-    BuildId, ControllerId, DeletionId, DeploymentId, IdempotencyKey, Incarnation, MemberId, OperationId, ReleaseNumber,
-    RouteVersion, ServoId, TokenId,
+    AppId, BuildId, ControllerId, DeletionId, DeploymentId, IdempotencyKey, Incarnation, MemberId, OperationId,
+    ProjectId, ReleaseNumber, RouteVersion, ServoId, TokenId,
 };
 pub use base::names::{
     AppName, BalancerName, ControllerName, HostName, InvalidName, ProcessName, ProjectName, SiteName, slug,

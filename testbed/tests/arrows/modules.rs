@@ -38,7 +38,7 @@ const CLI: &[&[&str]] = &[
 /// The modules of `controller/core`, lowest first.
 const CORE: &[&[&str]] = &[
     // What features build on.
-    &["level", "outcome", "state", "placement", "planner"],
+    &["level", "outcome", "state", "rules", "placement", "planner"],
     // The features.
     &["access", "accounts", "machines", "traffic", "apps", "scaling", "data", "builds", "projects", "git_sync"],
     &["observability", "trash", "operations"],

@@ -1,5 +1,7 @@
 //! Applies commands to the state. This is deterministic, never fails halfway, and applies or rejects a command as a whole.
 
+mod guard;
+mod level_7;
 mod ops;
 
 use pontoon_model::{AppName, BuildFacts, TokenId};
@@ -71,7 +73,7 @@ impl State {
         if command.level() > self.header.feature_level {
             return Err(Rejected::needs_level(command.level()));
         }
-        let outcome = self.apply_command(command);
+        let outcome = self.apply_within_rules(command);
         if let Some(app) = may_start_volume_task(command) {
             self.record_volume_task(app);
         }
@@ -108,7 +110,7 @@ impl State {
         match command {
             Command::CreateApp(command) => self.create_app(command),
             Command::DestroyApp(command) => self.delete_app(&command.name),
-            Command::Undelete(command) => self.as_a_whole(|state| state.undelete(command.deletion).map(drop)),
+            Command::Undelete(command) => self.as_a_whole(|state| state.undelete(command).map(drop)),
             Command::Purge(command) => self.as_a_whole(|state| state.purge(command)),
             Command::ProtectApp(command) => self.protect_app(command),
             Command::RenewBaseImage(command) => self.renew_base_image(command),
@@ -292,6 +294,9 @@ impl State {
             self.header.backup_writer.since = self.header.time;
         }
         self.put_feature_level(to);
+        if to == level::RULES {
+            self.add_ids_and_permits();
+        }
         Ok(Reply::Done)
     }
 

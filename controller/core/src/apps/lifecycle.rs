@@ -72,7 +72,8 @@ impl State {
         self.check_default_host(name)?;
         self.check_inheritance(project, name)?;
         let project = self.project(project).map(|row| row.name.clone());
-        self.put_app(App { project, ..App::new(name.clone(), self.header.time) });
+        let id = pontoon_model::AppId(self.next_owner_id());
+        self.put_app(App { id, project, ..App::new(name.clone(), self.header.time) });
         self.record_first_id(name);
         self.forget_former_app(name);
         // An app that was destroyed at an older feature level has left them.

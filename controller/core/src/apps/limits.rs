@@ -175,8 +175,21 @@ impl State {
         )))
     }
 
-    /// Keeps a change of an app only if the app and its project stay within their quotas.
+    /// Refuses a later state in which the app has grown beyond its own limits.
+    pub(crate) fn check_growth_of(&self, name: &AppName, later: &Self) -> Result<(), Rejected> {
+        let Some((before, after)) = self.app(name).zip(later.app(name)) else { return Ok(()) };
+        if self.edge.access_of(name).0.limits.is_none() {
+            return Ok(());
+        }
+        self.check_app_limits(name, self.reserved_by(before), later.reserved_by(after))
+    }
+
+    /// Keeps a change of an app only if the app and its project stay within their quotas. From level 7 on,
+    /// `rules::quotas` does that for every command.
     pub(crate) fn within_quota_of(&mut self, name: &AppName, change: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
+        if self.feature_level() >= crate::level::RULES {
+            return change(self);
+        }
         let project = self.app(name).and_then(|app| self.project(app.project.as_ref()?));
         let project = project.filter(|project| project.quota != Quota::default()).map(|project| project.name.clone());
         let has_limits = self.feature_level() >= WALLS && self.edge.access_of(name).0.limits.is_some();
@@ -188,8 +201,8 @@ impl State {
         if let Some(project) = project {
             self.check_quota(&project, self.usage_of(&project), trial.usage_of(&project))?;
         }
-        if let Some((before, after)) = self.app(name).zip(trial.app(name)).filter(|_| has_limits) {
-            self.check_app_limits(name, self.reserved_by(before), trial.reserved_by(after))?;
+        if has_limits {
+            self.check_growth_of(name, &trial)?;
         }
         self.adopt(trial);
         Ok(reply)

@@ -14,7 +14,7 @@ use crate::apps::data_folders;
 use crate::apps::lifecycle::nothing_live;
 use crate::apps::side_release::has_own_variables;
 use crate::apps::undo::{difference, patch};
-use crate::level::{CAREFUL_DEPLOYS, DATA_FOLDERS, RELEASE_OVERRIDES, UNDO, WAKING_RELEASES};
+use crate::level::{CAREFUL_DEPLOYS, DATA_FOLDERS, RELEASE_OVERRIDES, RULES, UNDO, WAKING_RELEASES};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::planner::op::Op;
 use crate::scaling::autoscale::check_rules;
@@ -60,6 +60,7 @@ impl State {
         generated.retain(|name, _| !app.env.contains_key(name));
         if !generated.is_empty() {
             self.set_env(&app.name, &generated, &[])?;
+            self.note_managed_env(&app.name, generated.keys());
         }
         let id = BuildId(self.next_id());
         self.put_build(Build {
@@ -261,7 +262,7 @@ impl State {
         })?;
         let mut env = app.env.clone();
         if !keep_env && !has_own_variables(&of) {
-            env = self.with_attachments(&app, of.env.clone());
+            env = self.with_present_variables(&app, &of);
             self.note_restored_variables(&app, &env);
             let staged = self.staged_env(&app);
             app.env = env.clone();
@@ -272,6 +273,9 @@ impl State {
         if self.header.feature_level >= RELEASE_OVERRIDES && release.overrides().is_none() {
             // `of` may hold them in a variable that the app no longer has.
             release.settings.overrides = of.overrides().cloned();
+        }
+        if self.header.feature_level >= RULES && matches!(release.reason, ReleaseReason::Rollback { .. }) {
+            self.fit_to_present(&app, &mut release)?;
         }
         Ok(self.make_release(app, release))
     }

@@ -5,6 +5,7 @@ mod deploys;
 mod image_updates;
 pub(crate) mod legacy_commands;
 pub(crate) mod plan;
+mod present;
 mod promote;
 mod side_builds;
 pub mod storage;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::accounts::Email;
-use pontoon_model::{App, AppName, Link, Phase, Secret};
+use pontoon_model::{AppName, Link, Phase};
 
 use super::commands::ChangeLinks;
 use crate::outcome::{Outcome, Rejected, Reply};
@@ -46,6 +46,8 @@ impl State {
         let has_new_values = self.set_env(name, env, &dropped)?;
         self.stop_sharing(name, env.keys());
         let has_new_names = links.keys().any(|name| !before.contains_key(name));
+        self.note_managed_env(name, env.keys().chain(&dropped));
+        self.permit_links_to(name, set.values().map(|link| &link.app));
         self.edit_links(name, |all| *all = links);
         let is_member = |author: &Email| self.user(author).is_none_or(|user| !self.roles_of(user).admin);
         let author = self.author().filter(is_member);
@@ -121,12 +123,5 @@ impl State {
                 None => drop(links.remove(&name)),
             });
         }
-    }
-
-    /// The environment of an older release, with the variables of the services that are attached now: a rollback detaches nothing.
-    pub(crate) fn with_attachments(&self, app: &App, mut env: BTreeMap<String, Secret>) -> BTreeMap<String, Secret> {
-        let attached = self.links_of(&app.name).filter_map(|(_, link)| app.env.get_key_value(link.variable.as_ref()?));
-        env.extend(attached.map(|(name, value)| (name.clone(), value.clone())));
-        env
     }
 }

@@ -32,6 +32,7 @@ impl State {
             interrupted: None,
             outcome: None,
             measured: None,
+            owner: None,
         }
     }
 

@@ -35,6 +35,14 @@ pub(super) fn follow(state: &State, apps: &[&App], since: u64, waited: Duration)
 
 /// Apps that are scaled to zero are back whatever their data.
 pub(super) fn follow_undeleted(state: &State, apps: &[&App], since: u64, waited: Duration) -> Next {
+    if let Some(app) = apps.iter().find(|app| app.deployment.is_some()) {
+        return wait(format!("{} is being deployed", app.name));
+    }
+    for row in apps.iter().filter_map(|app| state.newest_over(&app.name)).filter(|row| row.version > since) {
+        if let pontoon_model::Phase::Failed { reason, .. } = &row.phase {
+            return fail(format!("the deployment of {} failed: {reason}", row.app));
+        }
+    }
     if apps.iter().any(|app| is_down(state, app)) { follow(state, apps, since, waited) } else { COMPLETE }
 }
 

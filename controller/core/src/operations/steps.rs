@@ -7,9 +7,9 @@ use pontoon_model::operations::{Author, Backup, ImportSource, Kind, Plan, Servic
 use pontoon_model::{AppName, HostName, Link, ProjectName, VolumeAction};
 use pontoon_model::{Deleted, Deletion};
 
+use crate::data::postgres_replication::plan::servos::is_scaled_to_zero;
 use crate::data::rescue::{attempt, outstanding};
 use crate::state::State;
-use crate::trash::commands::Undelete;
 
 /// What a new service gets after its first start.
 #[derive(Debug, Clone, Default)]
@@ -109,26 +109,29 @@ pub fn drill(drill: Drill, author: Author) -> Plan {
     Plan { kind: Kind::Drill, app: None, project: ProjectName::of_other_apps(), author, steps, created: Vec::new() }
 }
 
-/// `apps` are those that come back.
-pub fn undelete(state: &State, deletion: &Deletion, apps: Vec<AppName>, author: Author) -> Plan {
+/// `after` is the state after the commands of the first step. `apps` are those that come back or get a link back.
+pub fn undelete(after: &State, deletion: &Deletion, apps: Vec<AppName>, author: Author) -> Plan {
     let app = apps.first().filter(|_| matches!(deletion.what, Deleted::App(_))).cloned();
     let project = deletion.project.clone().unwrap_or_else(ProjectName::of_other_apps);
-    let mut steps = restores_after_rescue(state, deletion, &apps);
+    let mut steps = restores_after_rescue(after, &apps);
     if !steps.is_empty() {
         // No app can be waited for before it has its data.
         steps.insert(0, Step::Undelete { what: deletion.what.clone(), apps: Vec::new() });
     }
-    steps.push(Step::Undelete { what: deletion.what.clone(), apps });
+    steps.push(Step::Undelete { what: deletion.what.clone(), apps: apps.clone() });
+    let is_stopped =
+        |app: &AppName| after.app(app).is_none_or(|app| app.live.is_none() || is_scaled_to_zero(after, app));
+    let replicated = apps.into_iter().filter(|app| after.replication_of(app).is_some() && !is_stopped(app));
+    steps.extend(replicated.map(|service| Step::Replicate { service }));
     Plan { kind: Kind::Undelete, app, project, author, steps, created: Vec::new() }
 }
 
 /// A rescue does not restore the volumes of what is in the trash.
-fn restores_after_rescue(state: &State, deletion: &Deletion, apps: &[AppName]) -> Vec<Step> {
-    let Ok(after) = state.after(&[Undelete { deletion: deletion.id }.into()]) else { return Vec::new() };
-    let mut lost = outstanding(&after);
+fn restores_after_rescue(after: &State, apps: &[AppName]) -> Vec<Step> {
+    let mut lost = outstanding(after);
     lost.retain(|row| apps.iter().any(|app| *after.data_owner(app) == row.app));
     let restores = lost.into_iter().filter_map(|row| {
-        let action = attempt(&after, row, after.index()).ok()?;
+        let action = attempt(after, row, after.index()).ok()?;
         Some(Step::Volumes { app: row.app.clone(), action })
     });
     restores.collect()

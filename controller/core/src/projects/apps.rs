@@ -66,7 +66,7 @@ impl State {
         if *create {
             self.create_app_in(project, name)?;
         } else if self.is_left_data(name) {
-            self.give_data(name, Some(project));
+            self.give_data(name, project);
             return Ok(());
         }
         let app = self.app_or_reject(name)?;
@@ -88,6 +88,12 @@ impl State {
         for row in Vec::from_iter(moved.iter().filter_map(|row| self.app(&row.name)).cloned()) {
             // What it has got from its former project becomes its own.
             self.put_app(App { project: stored.clone(), shared_env: [].into(), ..App::clone(&row) });
+        }
+        for row in &moved {
+            self.permit_domains_of(&row.name);
+            if *keep || app.project.is_none() {
+                self.permit_links_with(&row.name);
+            }
         }
         if self.takes_shared_variables(&app) {
             self.follow_project(name, env, &[])?;
@@ -122,7 +128,7 @@ impl State {
     }
 
     /// Changes those variables that the app has no value of its own for. Returns their names, and whether any value is new.
-    fn follow_project(
+    pub(crate) fn follow_project(
         &mut self,
         name: &AppName,
         set: &BTreeMap<String, Secret>,
@@ -134,8 +140,10 @@ impl State {
         });
         unset.retain(|key| app.shared_env.remove(key));
         app.shared_env.extend(set.keys().cloned());
+        let replaced = Vec::from_iter(set.keys().filter(|key| app.env.contains_key(*key)));
         self.put_app(app);
         let is_changed = self.set_env(name, &set, &unset)?;
+        self.note_managed_env(name, replaced.into_iter().chain(&unset));
         Ok((set.into_keys().chain(unset).collect(), is_changed))
     }
 

@@ -20,6 +20,9 @@ pub struct DeployProject {
     pub local_variables: BTreeSet<String>,
     pub copies: CopySettings,
     pub template: Option<TemplateOrigin>,
+    /// As in `AddDomain`, for the domains of its services.
+    #[since(7)]
+    pub near: BTreeSet<pontoon_model::ProjectId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

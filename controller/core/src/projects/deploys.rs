@@ -48,7 +48,18 @@ impl State {
             project.deploy = Some(ProjectDeploy { id, started_at, steps, links, copies: command.copies });
             (project.template, project.local_variables) = (command.template.clone(), command.local_variables.clone());
         });
+        let wanted = command.services.values().filter_map(|plan| Some((&plan.app, self.wanted_settings(plan)?)));
+        self.permit_shared_volumes(&Vec::from_iter(wanted));
         self.check_quota(name, before, self.usage_of(name))
+    }
+
+    /// `None` for a service outside the group.
+    fn wanted_settings(&self, plan: &ServicePlan) -> Option<ReleaseSettings> {
+        match &plan.action {
+            ServiceAction::Managed => None,
+            ServiceAction::Deploy(both) => Some(ReleaseSettings::clone(&both.0.settings)),
+            ServiceAction::Keep | ServiceAction::Reconfigure(_) => Some(self.live_release(&plan.app)?.settings.clone()),
+        }
     }
 
     fn form_group(
@@ -104,6 +115,8 @@ impl State {
         if self.project_of(app).is_none() {
             row.labels.insert(pontoon_model::Project::LABEL.into(), name.as_str().into());
             self.put_app(App { project: Some(name.clone()), ..row });
+            self.permit_domains_of(app);
+            self.permit_links_with(app);
         }
         let deployed = project.services.get(service).and_then(|known| known.deployed.clone());
         let joined = ProjectService { app: app.clone(), aliases: plan.aliases.clone(), is_managed, deployed };
@@ -134,7 +147,7 @@ impl State {
     fn first_step(&mut self, plan: &ServicePlan, command: &DeployProject) -> Result<Step, Rejected> {
         let app = &plan.app;
         for domain in &plan.domains {
-            self.add_domain(&AddDomain { app: app.clone(), domain: domain.clone() })?;
+            self.add_domain(&AddDomain { app: app.clone(), domain: domain.clone(), near: command.near.clone() })?;
         }
         let step = |state| Step { app: app.clone(), state, change: None, build: None, deployment: None };
         let (source, change) = match &plan.action {

@@ -1,8 +1,8 @@
 //! Volumes and snapshots outlive their app. They are kept under its name, but belong to its project.
 
-use pontoon_model::{App, AppName, Project, ProjectName};
+use pontoon_model::{App, AppName, Project, ProjectId, ProjectName};
 
-use crate::level::WALLS;
+use crate::level::{RULES, WALLS};
 use crate::outcome::Rejected;
 use crate::state::State;
 
@@ -47,21 +47,29 @@ impl State {
         }
     }
 
-    /// Gives left data to a project, or to none.
-    pub(crate) fn give_data(&mut self, name: &AppName, to: Option<&ProjectName>) {
+    /// Gives left data to a project.
+    pub(crate) fn give_data(&mut self, name: &AppName, to: &ProjectName) {
         self.forget_former_app(name);
-        self.change_copies(name, |copies| copies.has_no_project = to.is_none());
-        if let Some(project) = to {
-            self.add_former_app(project, name);
-        }
+        self.change_copies(name, |copies| (copies.has_no_project, copies.former_project) = (false, None));
+        self.add_former_app(to, name);
+    }
+
+    /// Leaves data without a project, until `former` returns from the trash.
+    pub(crate) fn orphan_data(&mut self, name: &AppName, former: Option<ProjectId>) {
+        self.forget_former_app(name);
+        self.change_copies(name, |copies| (copies.has_no_project, copies.former_project) = (true, former));
     }
 
     /// For a project that was just removed. Its data stays with the row that keeps its variables, if there is one.
     pub(super) fn release_data(&mut self, removed: &Project) {
-        let heir = self.project(&removed.name).map(|row| row.name.clone());
+        let id = (self.feature_level() >= RULES).then_some(removed.id);
         for name in removed.group.iter().map(|group| &group.name).chain(&removed.former_apps) {
-            if self.is_left_data(name) {
-                self.give_data(name, heir.as_ref());
+            if !self.is_left_data(name) {
+                continue;
+            }
+            match self.project(&removed.name) {
+                Some(_) => self.give_data(name, &removed.name),
+                None => self.orphan_data(name, id),
             }
         }
     }

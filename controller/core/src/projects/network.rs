@@ -48,7 +48,7 @@ impl State {
     }
 
     /// A restart would take the place of a deployment that has not gone live.
-    pub(super) fn check_not_deploying(&self, app: &App) -> Result<(), Rejected> {
+    pub(crate) fn check_not_deploying(&self, app: &App) -> Result<(), Rejected> {
         match app.deployment.and_then(|id| self.deployment(id)).filter(|row| row.phase.switched().is_none()) {
             None => Ok(()),
             Some(_) => {

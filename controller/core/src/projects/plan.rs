@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use pontoon_model::{BuildOutcome, BuildState, Condition, Phase, ProjectDeploy, ProjectName, Step, StepState};
+use pontoon_model::{AppName, BuildOutcome, BuildState, Condition, Phase, ProjectDeploy, ProjectName, Step, StepState};
 
 use crate::placement::groups;
 use crate::planner::Draft;
 use crate::planner::op::{Op, ProjectChange};
+use crate::rules::writers;
 use crate::state::State;
 
 /// A service counts as started when it is ready, or after this time: its health check may need a service that waits for its start.
@@ -41,12 +42,34 @@ fn advance(draft: &mut Draft<'_>, project: &ProjectName, deploy: &ProjectDeploy)
     if deploy.steps.values().any(|step| step.state == StepState::Building) {
         return;
     }
+    let mut is_moving = deploy.steps.values().any(|step| step.state == StepState::Starting);
+    let mut blocked = None;
     for (service, step) in deploy.steps.iter().filter(|(_, step)| matches!(step.state, StepState::Built(_))) {
         let mut needs = step.change.iter().flat_map(|change| &change.needs);
-        if needs.all(|(need, condition)| deploy.steps.get(need).is_none_or(|need| is_met(draft, need, *condition))) {
-            decide(draft, project, ProjectChange::Start { deploy: deploy.id, service: service.clone() });
+        if !needs.all(|(need, condition)| deploy.steps.get(need).is_none_or(|need| is_met(draft, need, *condition))) {
+            continue;
         }
+        match writers::awaited_volume(&draft.state, &step.app) {
+            Some((volume, other)) if !is_watched(&draft.state, other) => {
+                let why = format!("{other} still has the volume {volume}; take it from there in a deploy of its own");
+                blocked = Some(ProjectChange::End { deploy: deploy.id, service: service.clone(), failure: Some(why) });
+                continue;
+            }
+            Some(_) => {}
+            None => drop(decide(draft, project, ProjectChange::Start { deploy: deploy.id, service: service.clone() })),
+        }
+        is_moving = true;
     }
+    // Services that swap their volumes would wait for each other for ever.
+    if !is_moving && let Some(failure) = blocked {
+        decide(draft, project, failure);
+    }
+}
+
+/// Whether its previous release may still come back.
+fn is_watched(state: &State, app: &AppName) -> bool {
+    let live = state.app(app).and_then(|app| state.deployment(app.live?.deployment));
+    live.is_some_and(|row| matches!(row.phase, Phase::Watched { .. }))
 }
 
 fn is_met(draft: &mut Draft<'_>, need: &Step, condition: Condition) -> bool {

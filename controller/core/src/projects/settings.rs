@@ -38,9 +38,14 @@ impl State {
                 "the project {name} only lists the apps that belong to no other one; choose another name"
             )));
         }
+        if self.project(name).is_some() {
+            return Ok(());
+        }
         let network = (self.header.feature_level >= WALLS).then(BTreeSet::new);
-        let new = Project { network, ..Project::new(name.clone(), self.header.time) };
-        self.projects.entry(name.clone()).or_insert_with(|| new.into());
+        let id = pontoon_model::ProjectId(self.next_owner_id());
+        let has_name_since = if self.feature_level() >= crate::level::RULES { self.index() } else { 0 };
+        let new = Project { id, has_name_since, network, ..Project::new(name.clone(), self.header.time) };
+        self.projects.insert(name.clone(), new.into());
         Ok(())
     }
 
@@ -210,7 +215,7 @@ impl State {
         // Its snapshots and the files that were set aside are of no use without its passwords and keys.
         if had_volumes && !project.variables.is_empty() {
             self.ensure_project(name)?;
-            self.change_project(name, |new| new.variables = project.variables);
+            self.change_project(name, |new| (new.id, new.variables) = (project.id, project.variables));
         }
         self.release_data(&removed);
         Ok(())

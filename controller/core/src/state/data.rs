@@ -67,6 +67,11 @@ impl State {
         all.filter(move |(_, _, link)| link.app == *target)
     }
 
+    /// The apps at both ends of all links.
+    pub(crate) fn linked_apps(&self) -> impl Iterator<Item = &AppName> {
+        self.links.values().flat_map(|row| row.links.values().map(|link| &link.app).chain([&row.app]))
+    }
+
     /// `None` if the app is not a service. Until it has a live release, its newest build decides.
     pub fn service(&self, app: &AppName) -> Option<&ServiceSettings> {
         if let Some(release) = self.live_release(app) {

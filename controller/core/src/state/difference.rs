@@ -9,7 +9,10 @@ use pontoon_model::AppName;
 use super::State;
 
 /// The old and the new version of every row that differs.
-fn rows<'a, K: Ord, V: PartialEq>(old: &'a OrdMap<K, V>, new: &'a OrdMap<K, V>) -> impl Iterator<Item = &'a V> {
+pub(crate) fn rows<'a, K: Ord, V: PartialEq>(
+    old: &'a OrdMap<K, V>,
+    new: &'a OrdMap<K, V>,
+) -> impl Iterator<Item = &'a V> {
     old.diff(new)
         .flat_map(|item| match item {
             DiffItem::Add(_, row) | DiffItem::Remove(_, row) => [Some(row), None],

@@ -20,7 +20,7 @@ pub struct Edge {
     pub(crate) version: RouteVersion,
     pub(crate) domains: OrdMap<Domain, Arc<DomainRow>>,
     /// Index of `domains` by app; [`Edge::violations`] checks it.
-    domains_by_app: OrdMap<AppName, OrdSet<Domain>>,
+    pub(crate) domains_by_app: OrdMap<AppName, OrdSet<Domain>>,
     /// Only of apps whose settings differ from the defaults.
     pub(crate) traffic: OrdMap<AppName, Arc<TrafficRow>>,
     /// Only of apps that have access settings.

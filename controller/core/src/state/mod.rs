@@ -6,7 +6,7 @@ mod answers;
 mod authority;
 mod changes;
 mod data;
-mod difference;
+pub(crate) mod difference;
 mod edge;
 mod firewall;
 mod first_ids;
@@ -15,6 +15,7 @@ pub mod host_names;
 mod interner;
 mod next_epoch;
 mod operations;
+mod owners;
 pub mod progress;
 mod projects;
 mod read;
@@ -140,6 +141,9 @@ pub(crate) struct Header {
     pub maintenance: Maintenance,
     #[since(7)]
     pub serials: PlaceSerials,
+    /// The last id assigned to a project or an app.
+    #[since(7)]
+    pub last_owner_id: u64,
 }
 
 impl Default for Header {
@@ -157,6 +161,7 @@ impl Default for Header {
             deletions_made: 0,
             maintenance: Maintenance::default(),
             serials: PlaceSerials::default(),
+            last_owner_id: 0,
         }
     }
 }

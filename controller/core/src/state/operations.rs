@@ -43,7 +43,11 @@ impl State {
         OperationId(self.operations.get_max().map_or(1, |(id, _)| id.0 + 1))
     }
 
-    pub(crate) fn put_operation(&mut self, operation: Operation) {
+    pub(crate) fn put_operation(&mut self, mut operation: Operation) {
+        if self.operation(operation.id).is_none() {
+            // Its first step may have created the project.
+            operation.owner = self.project_id(&operation.plan.project);
+        }
         if operation.plan.kind == Kind::Rescue {
             // Its step says which apps are held.
             self.header.rescue.iter_mut().for_each(|rescue| rescue.has_begun = true);

@@ -35,7 +35,7 @@ impl State {
     }
 
     /// This state, and the rows of each item in its trash.
-    pub(super) fn with_trash(&self) -> impl Iterator<Item = &Self> {
+    pub(crate) fn with_trash(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.trash.values().map(|item| &item.rows))
     }
 

@@ -1,8 +1,10 @@
 //! Commands for domains, certificates, ports and the settings of balancers.
 
+use std::collections::BTreeSet;
+
 use pontoon_model::{
     Access, AcmeAccount, AcmeSettings, AppName, Certificate, Challenge, Digest, DnsTrouble, Domain, OrderRow,
-    PortSettings, ProcessName, Secret, Traffic, Trouble, Zone, wire,
+    PortSettings, ProcessName, ProjectId, Secret, Traffic, Trouble, Zone, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +14,15 @@ use serde::{Deserialize, Serialize};
 pub struct AddDomain {
     pub app: AppName,
     pub domain: Domain,
+    /// The other projects that may have the same host name, or one above or below it. The sender may allow that.
+    #[since(7)]
+    pub near: BTreeSet<ProjectId>,
+}
+
+impl AddDomain {
+    pub fn new(app: AppName, domain: Domain) -> Self {
+        Self { app, domain, near: BTreeSet::new() }
+    }
 }
 
 #[wire(kind = 171, level = 3)]

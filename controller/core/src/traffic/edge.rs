@@ -48,8 +48,9 @@ impl State {
     }
 
     pub(crate) fn add_domain(&mut self, command: &AddDomain) -> Outcome {
-        let AddDomain { app, domain } = command;
+        let AddDomain { app, domain, near } = command;
         self.app_or_reject(app)?;
+        self.permit_domain(app, domain, near);
         self.check_not_dashboard(|host| host == domain.host())?;
         match self.edge.domain(domain) {
             Some(row) if row.app == *app => return Ok(Reply::Done),
@@ -95,6 +96,7 @@ impl State {
             )));
         }
         self.remove_domain_row(domain);
+        self.forget_permits_of_former_hosts(app);
         self.remove_unserved(&[domain.host().to_owned()]);
         Ok(Reply::Done)
     }

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use pontoon_model::accounts::Roles;
 use pontoon_model::{
     App, AppName, BuildState, Copies, Deleted, DeletedVolume, Deletion, DeletionId, Deployment, LogDrainsRow, Phase,
-    Project, ProjectName, VolumesRow, WebhooksRow,
+    Project, VolumesRow, WebhooksRow,
 };
 
+use super::tables::AppTables;
 use crate::apps::commands::DestroyApp;
 use crate::data::commands::{PruneVolumes, RemoveVolume};
-use crate::level::TRASH;
+use crate::level::{RULES, TRASH};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::projects::commands::DestroyProject;
 use crate::state::{State, Trashed};
@@ -34,7 +36,7 @@ impl State {
                 rows.projects.insert(project.name.clone(), services.into());
             }
             self.copy_removed_volumes(&before, name, &mut rows);
-            self.put_into_trash(self.new_deletion(Deleted::App(name.clone()), before.owning_project(name)), rows);
+            self.put_into_trash(&before, before.new_deletion(Deleted::App(name.clone())), rows);
         }
         Ok(Reply::Done)
     }
@@ -53,6 +55,9 @@ impl State {
             self.copy_removed_volumes(&before, owner, &mut rows);
         }
         rows.projects.insert(name.clone(), Project { deploy: None, ..project }.into());
+        if self.feature_level() >= RULES {
+            rows.git.extend(matching(&before.git, |row| row.is_compose && row.app.as_str() == name.as_str()));
+        }
         let role = |roles: &Roles| roles.projects.get(name).copied();
         let deletion = Deletion {
             members: before.users().filter_map(|user| Some((user.email.clone(), role(&user.roles)?))).collect(),
@@ -62,20 +67,26 @@ impl State {
                 .iter()
                 .filter_map(|(group, roles)| Some((group.clone(), role(roles)?)))
                 .collect(),
-            ..self.new_deletion(Deleted::Project(name.clone()), Some(name.clone()))
+            ..before.new_deletion(Deleted::Project(name.clone()))
         };
-        self.put_into_trash(deletion, rows);
+        self.put_into_trash(&before, deletion, rows);
         Ok(())
     }
 
     pub(crate) fn delete_volume(&mut self, command: &RemoveVolume) -> Outcome {
         let (before, RemoveVolume { app, volume }) = (self.clone(), command);
         self.remove_volume(command)?;
-        let mut rows = before.no_rows();
-        self.copy_removed_volumes(&before, app, &mut rows);
-        let what = Deleted::Volume(DeletedVolume { app: app.clone(), volume: volume.clone() });
-        self.put_into_trash(self.new_deletion(what, before.owning_project(app)), rows);
+        self.put_volume_into_trash(&before, app, volume);
         Ok(Reply::Done)
+    }
+
+    /// For a volume that has been set aside since `before`.
+    pub(super) fn put_volume_into_trash(&mut self, before: &Self, owner: &AppName, volume: &str) -> DeletionId {
+        let mut rows = before.no_rows();
+        self.copy_removed_volumes(before, owner, &mut rows);
+        let what = Deleted::Volume(DeletedVolume { app: owner.clone(), volume: volume.to_owned() });
+        self.put_into_trash(before, before.new_deletion(what), rows);
+        DeletionId(self.header.deletions_made)
     }
 
     /// Files that would be deleted without anybody asking go at once: they are in use elsewhere, or were never complete.
@@ -83,7 +94,7 @@ impl State {
         if self.feature_level() < TRASH {
             return self.prune_volumes(command);
         }
-        let project = self.owning_project(app);
+        let before = self.clone();
         if *snapshots {
             self.check_unprotected(app)?;
             self.make_idle(app)?;
@@ -101,22 +112,44 @@ impl State {
         if pruned != Copies::default() {
             let mut rows = self.no_rows();
             rows.change_copies(app, |copies| *copies = pruned);
-            self.put_into_trash(self.new_deletion(Deleted::Files(app.clone()), project), rows);
+            self.put_into_trash(&before, before.new_deletion(Deleted::Files(app.clone())), rows);
         }
         Ok(Reply::Done)
     }
 
-    fn new_deletion(&self, what: Deleted, project: Option<ProjectName>) -> Deletion {
-        let (id, at, user) = (DeletionId(self.header.deletions_made + 1), self.header.time, self.actor.clone());
-        Deletion { id, at, what, project, user, members: BTreeMap::new(), groups: BTreeMap::new() }
+    /// Call it on the state that still has `what`.
+    fn new_deletion(&self, what: Deleted) -> Deletion {
+        let (project, owner) = match &what {
+            Deleted::Project(name) => (Some(name.clone()), self.project_id(name)),
+            Deleted::App(name) | Deleted::Files(name) | Deleted::Volume(DeletedVolume { app: name, .. }) => {
+                (self.owning_project(name), self.owner_id(name))
+            }
+        };
+        Deletion {
+            id: DeletionId(self.header.deletions_made + 1),
+            at: self.header.time,
+            what,
+            project,
+            owner,
+            user: self.actor.clone(),
+            members: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            linked: BTreeMap::new(),
+            tokens: 0,
+        }
     }
 
-    fn put_into_trash(&mut self, deletion: Deletion, mut rows: Self) {
-        if self.feature_level() >= TRASH {
-            rows.rebuild_indexes();
-            self.header.deletions_made = deletion.id.0;
-            self.trash.insert(deletion.id, Trashed { deletion, rows }.into());
+    fn put_into_trash(&mut self, before: &Self, mut deletion: Deletion, mut rows: Self) {
+        if self.feature_level() < TRASH {
+            return;
         }
+        if self.feature_level() >= RULES {
+            deletion.linked = rows.linked_apps().filter_map(|app| Some((app.clone(), before.app(app)?.id))).collect();
+            deletion.tokens = before.api_tokens.diff(&self.api_tokens).count();
+        }
+        rows.rebuild_indexes();
+        self.header.deletions_made = deletion.id.0;
+        self.trash.insert(deletion.id, Trashed { deletion, rows }.into());
     }
 
     fn no_rows(&self) -> Self {
@@ -129,11 +162,23 @@ impl State {
     fn copy_rows_of(&self, name: &AppName, rows: &mut Self) {
         let Some(app) = self.app(name) else { return };
         rows.apps.insert(name.clone(), App { deployment: None, ..(**app).clone() }.into());
-        rows.releases.extend(self.releases(name).map(|release| ((name.clone(), release.number), release.clone())));
-        let builds =
-            self.builds().filter(|build| build.app == *name && matches!(build.state, BuildState::Ended { .. }));
-        rows.builds.extend(builds.map(|build| (build.id, build.clone())));
-        if let Some(live) = app.live.and_then(|live| self.deployment(live.deployment)) {
+        let AppTables {
+            releases,
+            builds,
+            deployments,
+            autoscale,
+            git,
+            replication,
+            webhooks,
+            log_drains,
+            domains,
+            ports,
+            traffic,
+            access,
+        } = AppTables::of(self);
+        rows.releases.extend(matching(releases, |row| row.app == *name));
+        rows.builds.extend(matching(builds, |row| row.app == *name && matches!(row.state, BuildState::Ended { .. })));
+        if let Some(live) = app.live.and_then(|live| deployments.get(&live.deployment)) {
             let at = match live.phase {
                 Phase::Done { at } | Phase::Watched { at, .. } => at,
                 _ => self.header.time,
@@ -141,27 +186,27 @@ impl State {
             let done = Deployment { phase: Phase::Done { at }, ..Deployment::clone(live) };
             rows.deployments.insert(live.id, done.into());
         }
-        rows.autoscale.extend(self.autoscale.get(name).map(|row| (name.clone(), row.clone())));
-        rows.git.extend(self.git.get(name).filter(|row| !row.is_compose).map(|row| (name.clone(), row.clone())));
-        rows.replication.extend(self.replication.get(name).map(|row| (name.clone(), row.clone())));
+        rows.autoscale.extend(autoscale.get(name).map(|row| (name.clone(), row.clone())));
+        rows.git.extend(git.get(name).filter(|row| !row.is_compose).map(|row| (name.clone(), row.clone())));
+        rows.replication.extend(replication.get(name).map(|row| (name.clone(), row.clone())));
         let outgoing = self.links_of(name).map(|(label, link)| (name, label, link));
         for (from, label, link) in outgoing.chain(self.links_to(name)) {
             rows.edit_links(from, |links| drop(links.insert(label.clone(), link.clone())));
         }
         rows.change_edge(|edge| {
-            self.edge.domains_of(name).for_each(|row| edge.put_domain(row.clone()));
-            edge.ports.extend(self.edge.ports_of(name).map(|row| ((name.clone(), row.process.clone()), row.clone())));
-            edge.traffic.extend(self.edge.traffic.get(name).map(|row| (name.clone(), row.clone())));
-            edge.access.extend(self.edge.access.get(name).map(|row| (name.clone(), row.clone())));
+            matching(domains, |row| row.app == *name).for_each(|(_, row)| edge.put_domain(row));
+            edge.ports.extend(matching(ports, |row| row.app == *name));
+            edge.traffic.extend(traffic.get(name).map(|row| (name.clone(), row.clone())));
+            edge.access.extend(access.get(name).map(|row| (name.clone(), row.clone())));
         });
         for (label, hook) in
-            self.webhooks.iter().flat_map(|row| &row.hooks).filter(|(_, hook)| hook.app.as_ref() == Some(name))
+            webhooks.iter().flat_map(|row| &row.hooks).filter(|(_, hook)| hook.app.as_ref() == Some(name))
         {
             let row: &mut WebhooksRow = Arc::make_mut(rows.webhooks.get_or_insert_default());
             row.hooks.insert(label.clone(), hook.clone());
         }
         for (label, drain) in
-            self.log_drains.iter().flat_map(|row| &row.drains).filter(|(_, drain)| drain.app.as_ref() == Some(name))
+            log_drains.iter().flat_map(|row| &row.drains).filter(|(_, drain)| drain.app.as_ref() == Some(name))
         {
             let row: &mut LogDrainsRow = Arc::make_mut(rows.log_drains.get_or_insert_default());
             row.drains.insert(label.clone(), drain.clone());
@@ -176,4 +221,8 @@ impl State {
             rows.volumes.insert(owner.clone(), row.into());
         }
     }
+}
+
+fn matching<K: Ord + Clone, V: Clone>(table: &OrdMap<K, V>, keep: impl Fn(&V) -> bool) -> impl Iterator<Item = (K, V)> {
+    table.iter().filter(move |(_, row)| keep(row)).map(|(key, row)| (key.clone(), row.clone()))
 }

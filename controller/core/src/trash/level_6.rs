@@ -1,61 +1,60 @@
-//! Brings rows back from the trash. Whatever has been given to somebody else meanwhile stays theirs, and is named in a note.
+//! Restores from the trash as 1.0 does. Its logs must replay to the same state, so what this does never changes.
+//! `preview.rs` keeps a controller from proposing a restore that would do harm here.
 
 use std::sync::Arc;
 
 use pontoon_model::git::GitRow;
 use pontoon_model::{
-    App, AppName, Build, Copies, Deleted, DeletedVolume, Deletion, DeletionId, Deployment, Link, Location, Phase,
-    Project, ProjectName, Release, VolumesRow,
+    App, AppName, Build, Deleted, DeletedVolume, Deletion, DeletionId, Deployment, Link, Location, Project,
+    ProjectName, Release, VolumesRow,
 };
 
+use super::Notes;
+use super::restore::apps::same_port;
 use crate::data::commands::SetReplicated;
 use crate::outcome::Rejected;
 use crate::state::{State, Trashed};
-use crate::traffic::commands::{AddDomain, AddPort, SetAccess, SetTraffic};
-
-/// What has not come back, in sentences.
-type Notes = Vec<String>;
+use crate::traffic::commands::{AddDomain, SetAccess, SetTraffic};
 
 impl State {
-    /// What [`Undelete`](super::commands::Undelete) would say, and the apps that it would bring back.
-    pub fn preview_undelete(&self, id: DeletionId) -> Result<(Notes, Vec<AppName>), Rejected> {
-        let notes = self.clone().undelete(id)?;
-        Ok((notes, self.trash.get(&id).into_iter().flat_map(|item| item.rows.apps.keys().cloned()).collect()))
-    }
-
-    pub(crate) fn undelete(&mut self, id: DeletionId) -> Result<Notes, Rejected> {
+    pub(super) fn undelete_v6(&mut self, id: DeletionId) -> Result<Notes, Rejected> {
         let item = self.take_from_trash(id)?;
         let Trashed { deletion, rows } = &*item;
         if let Deleted::Project(name) = &deletion.what {
-            self.restore_project(deletion, &rows.project_or_reject(name)?)?;
+            self.restore_project_v6(deletion, &rows.project_or_reject(name)?)?;
         } else {
-            self.check_owner(deletion)?;
+            self.check_owner_v6(deletion)?;
         }
         let mut notes = Notes::new();
-        for later in self.later_deletions_of_data(&item) {
-            notes.extend(self.undelete(later)?);
+        for later in self.later_deletions_of_data_v6(&item) {
+            notes.extend(self.undelete_v6(later)?);
         }
         for row in rows.copies() {
             self.restore_copies(&row.app, row.copies.clone());
         }
         for row in rows.volumes() {
-            self.restore_volumes(row, &mut notes)?;
+            self.restore_volumes_v6(row, &mut notes)?;
         }
         if let Deleted::Files(owner) | Deleted::Volume(DeletedVolume { app: owner, .. }) = &deletion.what
             && self.is_left_data(owner)
         {
-            self.give_data(owner, deletion.project.as_ref());
+            match &deletion.project {
+                Some(project) => self.give_data(owner, project),
+                None => self.orphan_data(owner, None),
+            }
         }
         let before = deletion.project.as_ref().map(|project| (project, self.usage_of(project)));
-        rows.apps().try_for_each(|app| self.restore_app(app, rows, &mut notes))?;
+        rows.apps().try_for_each(|app| self.restore_app_v6(app, rows, &mut notes))?;
         for row in rows.links.values() {
             let before = self.links_of(&row.app).count();
-            row.links.iter().for_each(|(label, link)| self.restore_link(deletion, (&row.app, label, link), &mut notes));
+            row.links
+                .iter()
+                .for_each(|(label, link)| self.restore_link_v6(deletion, (&row.app, label, link), &mut notes));
             if self.links_of(&row.app).count() > before && rows.app(&row.app).is_none() {
                 self.restart_for_links(&row.app, &mut notes);
             }
         }
-        self.restore_receivers(rows, &mut notes);
+        self.restore_receivers_v6(rows, &mut notes);
         if let Some((project, before)) = before {
             self.check_quota(project, before, self.usage_of(project))?;
         }
@@ -63,7 +62,7 @@ impl State {
     }
 
     /// Its project must still be the one that it was, and no other may have its name by now.
-    fn check_owner(&self, Deletion { what, project, at, .. }: &Deletion) -> Result<(), Rejected> {
+    fn check_owner_v6(&self, Deletion { what, project, at, .. }: &Deletion) -> Result<(), Rejected> {
         if let Some(name) = project.as_ref().filter(|name| **name != ProjectName::of_other_apps())
             && self.project(name).is_none_or(|row| row.created_at > *at)
         {
@@ -82,7 +81,7 @@ impl State {
     }
 
     /// Newest first. Whoever destroys an app often goes on to remove and prune its volumes.
-    fn later_deletions_of_data(&self, Trashed { deletion, rows }: &Trashed) -> Vec<DeletionId> {
+    pub(super) fn later_deletions_of_data_v6(&self, Trashed { deletion, rows }: &Trashed) -> Vec<DeletionId> {
         let groups = rows.projects().filter_map(|project| Some(&project.group.as_ref()?.name));
         let owners = Vec::from_iter(rows.apps.keys().chain(rows.volumes.keys()).chain(groups));
         let is_of_it = |later: &&Deletion| match &later.what {
@@ -102,7 +101,7 @@ impl State {
             .collect()
     }
 
-    fn restore_project(&mut self, deletion: &Deletion, row: &Project) -> Result<(), Rejected> {
+    fn restore_project_v6(&mut self, deletion: &Deletion, row: &Project) -> Result<(), Rejected> {
         let name = &row.name;
         // Its removal may have left a row with its variables.
         let is_in_use =
@@ -110,7 +109,6 @@ impl State {
         if is_in_use {
             return Err(Rejected::conflict(format!("there is a project {name} again; remove that first")));
         }
-        let data = Vec::from_iter(row.apps().chain(row.group.iter().map(|group| &group.name)).chain(&row.former_apps));
         let is_foreign = |owner: &AppName| {
             let is_used = self.has_data(owner) || self.app(owner).is_some() || self.group_named(owner).is_some();
             is_used && self.owning_project(owner).is_some_and(|project| project != *name)
@@ -118,7 +116,7 @@ impl State {
         if let Some(group) = row.group.as_ref().filter(|group| is_foreign(&group.name)) {
             return Err(Rejected::conflict(format!("another project uses the name {} now; free it first", group.name)));
         }
-        let own = Vec::from_iter(data.into_iter().filter(|owner| !is_foreign(owner) && self.has_data(owner)));
+        let own = Vec::from_iter(row.data_names().filter(|owner| !is_foreign(owner) && self.has_data(owner)));
         let mut row = Project { former_apps: own.iter().copied().cloned().collect(), ..row.clone() };
         if let Some(group) = &mut row.group {
             group.left_behind.clear();
@@ -126,37 +124,12 @@ impl State {
         }
         own.iter().for_each(|owner| self.change_copies(owner, |copies| copies.has_no_project = false));
         self.projects.insert(name.clone(), row.into());
-        for (email, role) in &deletion.members {
-            if let Some(user) = self.users.get_mut(email) {
-                Arc::make_mut(user).roles.projects.insert(name.clone(), *role);
-            }
-        }
-        for (group, role) in &deletion.groups {
-            self.sign_in_mut().groups.entry(group.clone()).or_default().projects.insert(name.clone(), *role);
-        }
+        self.restore_members(deletion, name);
         Ok(())
     }
 
-    fn restore_copies(&mut self, owner: &AppName, mut pruned: Copies) {
-        self.change_copies(owner, |copies| {
-            let numbers = copies.snapshots.iter().chain(&pruned.snapshots).map(|snapshot| snapshot.number);
-            copies.snapshots_made = numbers.fold(copies.snapshots_made, u32::max);
-            // Numbers begin again when nothing is left under a name.
-            for snapshot in &mut pruned.snapshots {
-                if copies.snapshot(snapshot.number).is_some() {
-                    copies.snapshots_made += 1;
-                    snapshot.number = copies.snapshots_made;
-                }
-            }
-            copies.snapshots.splice(..0, pruned.snapshots);
-            copies.repositories.splice(..0, pruned.repositories);
-            copies.leftovers.splice(..0, pruned.leftovers);
-            copies.archive.histories.splice(..0, pruned.archive.histories);
-        });
-    }
-
     /// Volumes that have taken their place are set aside.
-    fn restore_volumes(&mut self, removed: &VolumesRow, notes: &mut Notes) -> Result<(), Rejected> {
+    fn restore_volumes_v6(&mut self, removed: &VolumesRow, notes: &mut Notes) -> Result<(), Rejected> {
         let (owner, mut row) = (&removed.app, removed.clone());
         let location = |name: &String| removed.folder(name).map(|folder| Location::on(&removed.host, folder));
         let leftovers = self.copies_of(owner).map(|copies| copies.leftovers.clone()).unwrap_or_default();
@@ -189,7 +162,7 @@ impl State {
     }
 
     /// With its live release, so its servos are placed as after the loss of a host, and keep trying until their database is up.
-    fn restore_app(&mut self, app: &App, rows: &Self, notes: &mut Notes) -> Result<(), Rejected> {
+    fn restore_app_v6(&mut self, app: &App, rows: &Self, notes: &mut Notes) -> Result<(), Rejected> {
         let (name, project) = (&app.name, app.project_name());
         let is_foreign_group = self.group_named(name).is_some_and(|row| row.name != project);
         if self.app(name).is_some() || is_foreign_group {
@@ -222,26 +195,27 @@ impl State {
             notes.extend(outcome.err().map(|why| format!("{name} does not get {what} back: {}", why.message)));
         };
         for row in rows.edge.domains_of(name) {
-            note(row.domain.to_string(), self.add_domain(&AddDomain { app: name.clone(), domain: row.domain.clone() }));
+            let is_foreign = self.edge.domain(&row.domain).is_some_and(|other| self.are_apart(name, &other.app));
+            let added = self.add_domain(&AddDomain::new(name.clone(), row.domain.clone()));
+            note(
+                row.domain.to_string(),
+                if is_foreign { Err(crate::rules::domains::taken(&row.domain)) } else { added },
+            );
         }
         for row in rows.edge.ports_of(name) {
-            let port = AddPort {
-                app: name.clone(),
-                process: row.process.clone(),
-                port: Some(row.port),
-                range: (row.port, row.port),
-                settings: row.settings,
-            };
-            note(format!("port {}", row.port), self.add_port(&port));
+            note(format!("port {}", row.port), self.add_port(&same_port(row)));
         }
-        if let Some(row) = rows.replication_of(name) {
-            note("its replicas".into(), self.set_replicated(&SetReplicated::new(name.clone(), Some(row.layout))));
+        if let Some(row) = rows.replication_of(name)
+            && self.set_replicated(&SetReplicated::new(name.clone(), Some(row.layout))).is_err()
+        {
+            let count = row.layout.members();
+            notes.push(format!("{name} is a single server; `pontoon db replicas {name} {count}` adds its replicas"));
         }
         Ok(())
     }
 
     /// Only between the same two apps as before, and within a project. If one of them is in the trash, it brings the link back later.
-    fn restore_link(
+    fn restore_link_v6(
         &mut self,
         deletion: &Deletion,
         (from, label, link): (&AppName, &String, &Link),
@@ -269,21 +243,8 @@ impl State {
         notes.push(format!("{from} does not reach {}: {next_step}", link.app));
     }
 
-    /// A servo knows only the internal names that it was created with.
-    fn restart_for_links(&mut self, name: &AppName, notes: &mut Notes) {
-        match self.app(name).and_then(|app| Some((app.live?.release, app.deployment))) {
-            Some((release, None)) => {
-                self.begin_deployment(name, release, Phase::Starting);
-            }
-            Some(_) => {
-                notes.push(format!("{name} is being deployed; restart it after that, so that it gets its links"))
-            }
-            None => {}
-        }
-    }
-
     /// Webhooks and log drains.
-    fn restore_receivers(&mut self, rows: &Self, notes: &mut Notes) {
+    fn restore_receivers_v6(&mut self, rows: &Self, notes: &mut Notes) {
         for (label, hook) in rows.webhooks.iter().flat_map(|row| &row.hooks) {
             let hooks = &mut Arc::make_mut(self.webhooks.get_or_insert_default()).hooks;
             if hooks.entry(label.clone()).or_insert_with(|| hook.clone()) != hook {

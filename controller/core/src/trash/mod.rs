@@ -4,5 +4,13 @@
 
 pub(crate) mod commands;
 mod delete;
+mod level_6;
+mod preview;
 mod purge;
 mod restore;
+mod tables;
+
+pub use restore::{Returning, ReturningLink};
+
+/// What has not come back and how to get it, in sentences.
+pub type Notes = Vec<String>;

@@ -30,6 +30,7 @@ impl State {
             PurgeReason::SecondFactor { admin, code } => self.use_second_factor(admin, *code)?,
         }
         for row in item.rows.copies() {
+            let had_data = self.has_data(&row.app);
             let Copies { snapshots, repositories, leftovers, archive, .. } = row.copies.clone();
             let dumps =
                 snapshots.into_iter().filter(|snapshot| snapshot.added.is_none()).map(|snapshot| snapshot.location);
@@ -39,6 +40,9 @@ impl State {
             // The leader deletes the WAL that no base backup needs.
             let histories = archive.histories.into_iter().filter(|history| !history.series.is_empty());
             self.change_copies(&row.app, |copies| drop(copies.archive.histories.splice(..0, histories)));
+            if !had_data && self.feature_level() >= crate::level::RULES {
+                self.give_data_back(&row.app, &item.deletion);
+            }
         }
         Ok(())
     }

@@ -29,7 +29,16 @@ fn deploy_preview(world: &mut World, trusted: bool) {
     let (variables, local_variables, copies, template) = Default::default();
     let project = name("shop-pr-1");
     world
-        .apply(DeployProject { project, is_group: true, services, variables, local_variables, copies, template })
+        .apply(DeployProject {
+            near: [].into(),
+            project,
+            is_group: true,
+            services,
+            variables,
+            local_variables,
+            copies,
+            template,
+        })
         .unwrap();
     finish_builds(world, "none");
     world.converge();

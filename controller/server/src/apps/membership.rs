@@ -142,7 +142,8 @@ pub(crate) async fn with_restarts(
     Ok(Applied { index, body: ProjectChanged { changed, restarted, overridden: BTreeMap::new() } })
 }
 
-fn shared_variables(
+/// Sealed for the app.
+pub(crate) fn shared_variables(
     cluster: &Cluster,
     state: &State,
     project: &ProjectName,
@@ -155,7 +156,8 @@ fn shared_variables(
     let copy = |(name, value): (&String, &Secret)| {
         let value =
             cluster.sealing.open_one(&SecretPlace::Project { project: project.clone(), name: name.clone() }, value)?;
-        Ok((name.clone(), cluster.sealing.seal(state.trust(), &env::place(app, name), &value)?))
+        let known = state.app(app).and_then(|row| row.env.get(name));
+        Ok((name.clone(), cluster.sealing.seal_like(state.trust(), &env::place(app, name), &value, known)?))
     };
     shared.map(copy).try_collect_map()
 }

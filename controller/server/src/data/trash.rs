@@ -1,5 +1,6 @@
 //! Lists the trash, brings things back from it, and empties it (docs/decisions/0054).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::extract::State as Context;
@@ -7,18 +8,22 @@ use pontoon_api::Changed;
 use pontoon_api::accounts::OneTimeCode;
 use pontoon_api::data::trash::{self as api, Undeleted};
 use pontoon_consensus::{Consensus, ProposeError};
-use pontoon_core::State;
-use pontoon_core::command::{Purge, PurgeReason, Undelete};
+use pontoon_core::command::{ChangeEnv, PresentVariables, Purge, PurgeReason, StepCommand, Undelete};
 use pontoon_core::operations::steps;
+use pontoon_core::trash::{Notes, Returning, ReturningLink};
+use pontoon_core::{State, level};
 use pontoon_kit::next_tick;
 use pontoon_model::accounts::Role;
-use pontoon_model::{Deleted, Deletion, DeletionId};
+use pontoon_model::{AppName, Deleted, Deletion, DeletionId};
 use pontoon_proto::PurgeRequest;
 use tonic::Status;
 
+use super::services::urls;
 use crate::access::on_controller::{self, LocalError};
 use crate::accounts::guesses::Guesses;
 use crate::accounts::totp;
+use crate::apps::env;
+use crate::apps::membership::shared_variables;
 use crate::config::Config;
 use crate::leader::{LeaderTask, Term};
 use crate::rest::Cluster;
@@ -28,7 +33,7 @@ use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::operation::started_before;
 use crate::rest::paging::{Paged, Paging};
-use crate::rest::params::parse_id;
+use crate::rest::params::{find_app, parse_id};
 
 const CHECK_EVERY: Duration = Duration::from_secs(60);
 
@@ -53,10 +58,9 @@ pub(crate) async fn list(
 
 /// A later project of the same name has no right to it.
 fn check_role(caller: &Caller, state: &State, deletion: &Deletion, role: Role) -> ApiResult<()> {
-    let is_same = |name: &&_| state.project(name).is_none_or(|project| project.created_at <= deletion.at);
-    match deletion.project.as_ref().filter(is_same).filter(|_| !matches!(deletion.what, Deleted::Project(_))) {
-        Some(project) => caller.check_role(project, role),
-        None => caller.check_admin(""),
+    match (&deletion.what, state.project_of_deletion(deletion)) {
+        (Deleted::Project(_), _) | (_, None) => caller.check_admin(""),
+        (_, Some(project)) => caller.check_role(&project, role),
     }
 }
 
@@ -74,11 +78,62 @@ pub(crate) async fn restore(
     let deletion =
         deletion.ok_or_else(|| ApiError::not_found(format!("{id} is not in the trash; see `pontoon trash list`")))?;
     check_role(&caller, &state, deletion, Role::Admin)?;
-    let (notes, apps) = state.preview_undelete(id)?;
-    let plan = steps::undelete(&state, deletion, apps, caller.as_author());
-    let Applied { index, body } =
-        cluster.start_operation(key, plan, Some(vec![Undelete { deletion: id }.into()])).await?;
+    let (returning, restored) = state.returning(id)?;
+    if let Some(project) = returning.apps.first().and_then(|app| restored.project_of(app)) {
+        caller.check_project(&restored, &project.name)?;
+    }
+    let variables = present_variables(&cluster, &restored, &returning)?;
+    let (commands, notes) = commands_to_restore(&state, Undelete { deletion: id, variables })?;
+    let after = state.after(&commands)?;
+    let is_deployed = |app: &AppName| state.app(app).is_some_and(|row| Some(row) != after.app(app));
+    let linked = BTreeSet::from_iter(returning.links.into_iter().map(|one| one.from).filter(is_deployed));
+    let apps = returning.apps.into_iter().chain(linked).collect();
+    let plan = steps::undelete(&after, deletion, apps, caller.as_author());
+    let Applied { index, body } = cluster.start_operation(key, plan, Some(commands)).await?;
     Ok(Applied { index, body: Undeleted { operation: body.id, notes } })
+}
+
+fn present_variables(
+    cluster: &Cluster,
+    restored: &State,
+    returning: &Returning,
+) -> ApiResult<BTreeMap<AppName, PresentVariables>> {
+    let mut all = BTreeMap::<_, PresentVariables>::new();
+    let apps = returning.apps.iter().filter_map(|app| restored.app(app));
+    for app in apps.filter(|app| restored.takes_shared_variables(app)) {
+        all.entry(app.name.clone()).or_default().shared =
+            shared_variables(cluster, restored, &app.project_name(), &app.name)?;
+    }
+    for ReturningLink { from, name, link } in returning.links.iter().filter(|one| !one.is_replaced(restored)) {
+        let urls = urls::current(cluster, restored, from, name, link)?;
+        all.entry(from.clone()).or_default().urls.extend(env::sealed(cluster, restored, from, &urls)?);
+    }
+    Ok(all)
+}
+
+/// Below level 7 the command has no variables, and further commands do what they can of its work.
+fn commands_to_restore(state: &State, undelete: Undelete) -> ApiResult<(Vec<StepCommand>, Notes)> {
+    if state.feature_level() >= level::RULES {
+        let notes = state.preview_undelete(&undelete)?;
+        return Ok((vec![undelete.into()], notes));
+    }
+    let (first, plain) = (state.files_to_restore_first(undelete.deletion), Undelete::new(undelete.deletion));
+    let mut commands = Vec::from_iter(first.into_iter().map(|files| Undelete::new(files).into()));
+    let mut notes = state.after(&commands)?.preview_undelete(&plain)?;
+    commands.push(plain.into());
+    let restored = state.after(&commands)?;
+    for (app, PresentVariables { mut urls, shared }) in undelete.variables {
+        let row = find_app(&restored, &app)?;
+        let has_changed = |name: &String| row.env.get(name) != shared.get(name);
+        if row.shared_env.iter().any(has_changed) || shared.keys().any(|name| !row.env.contains_key(name)) {
+            notes.push(format!("{app} has the shared variables of the time of its removal; set those again"));
+        }
+        urls.retain(|name, url| row.env.get(name) != Some(url));
+        if !urls.is_empty() {
+            commands.push(ChangeEnv { app, set: urls, unset: Vec::new() }.into());
+        }
+    }
+    Ok((commands, notes))
 }
 
 pub(crate) async fn purge(

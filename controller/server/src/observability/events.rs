@@ -16,7 +16,7 @@ use pontoon_api::query::EventQuery;
 use pontoon_core::{Change, Row, State};
 use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
-use pontoon_model::{AppName, Timestamp};
+use pontoon_model::{App, AppName, ProjectName};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
@@ -140,31 +140,38 @@ impl Reader {
 /// Decides which changes a stream includes. A token for one app sees neither an earlier nor a later app of that name.
 struct Filter {
     caller: Caller,
-    /// When the token's apps were created; `None` if it may read everything.
-    apps: Option<BTreeMap<AppName, Timestamp>>,
+    /// `None` if the token may read everything.
+    apps: Option<BTreeMap<AppName, Arc<App>>>,
+    /// [`pontoon_model::Project::has_name_since`], by project.
+    projects: BTreeMap<ProjectName, u64>,
 }
 
 impl Filter {
     fn new(caller: Caller, state: &State) -> Self {
-        let own = state.apps().filter(|app| caller.can_read(&app.name)).map(|app| (app.name.clone(), app.created_at));
+        let own = state.apps().filter(|app| caller.can_read(&app.name)).map(|app| (app.name.clone(), app.clone()));
         let apps = (!caller.can_read_all()).then(|| own.collect_map());
-        Self { caller, apps }
+        let projects = state.projects().map(|row| (row.name.clone(), row.has_name_since)).collect();
+        Self { caller, apps, projects }
     }
 
     /// Call it for all changes, in their order.
-    fn show(&mut self, change: &Change, time: Timestamp) -> Option<Value> {
+    fn show(&mut self, change: &Change, event: &HeldEvent) -> Option<Value> {
         if let Some(apps) = &mut self.apps {
             let name = change.app()?;
             // A member also sees apps that are added later, but not what an app does while it is in another project.
             if let Some(Row::App(app)) = change.row.as_ref().filter(|_| self.caller.is_of_projects()) {
                 if self.caller.check_role(&app.project_name(), Role::Viewer).is_ok() {
-                    apps.insert(name.clone(), app.created_at);
+                    apps.insert(name.clone(), app.clone());
                 } else if !self.caller.token().scopes.iter().any(|scope| scope.app() == Some(name)) {
                     apps.remove(name);
                 }
             }
-            let created_at = *apps.get(name).filter(|created_at| **created_at <= time)?;
-            if matches!(&change.row, Some(Row::App(app)) if app.created_at > created_at) {
+            let own = apps.get(name).filter(|own| own.created_at <= event.time)?;
+            let is_before_project = self.projects.get(&own.project_name()).is_some_and(|since| event.index < *since);
+            if is_before_project && self.caller.is_of_projects() {
+                return None;
+            }
+            if matches!(&change.row, Some(Row::App(app)) if !app.is_same_as(own)) {
                 apps.remove(name);
                 return None;
             }
@@ -176,7 +183,7 @@ impl Filter {
 fn encode(events: &[Arc<HeldEvent>], filter: &mut Filter) -> Bytes {
     let mut all = Vec::new();
     for event in events {
-        let changes: Vec<Value> = event.changes.iter().filter_map(|change| filter.show(change, event.time)).collect();
+        let changes: Vec<Value> = event.changes.iter().filter_map(|change| filter.show(change, event)).collect();
         if changes.is_empty() {
             continue;
         }

@@ -2,7 +2,8 @@
 //! because it shows the problems of all others.
 
 pub(crate) mod alerts;
-pub(crate) mod event_rows;
+pub(crate) mod conflicts;
+mod event_rows;
 pub(crate) mod events;
 pub(crate) mod history;
 pub(crate) mod log_drain;

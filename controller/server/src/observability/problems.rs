@@ -34,6 +34,8 @@ pub(crate) struct MachineReports {
     pub(crate) old_base_images: apps::maintenance::OldBaseImages,
     pub(crate) tag_checks: image_updates::TagChecks,
     pub(crate) network: Graph,
+    /// Finding these needs the sealing keys.
+    pub(crate) conflicts: Vec<Problem>,
 }
 
 /// The apps to look at, and what has been worked out about them.
@@ -61,6 +63,7 @@ pub(crate) fn of_cluster(
     }
     problems.extend(network::all(state, &reports.controllers, &reports.network));
     problems.extend(crate::projects::network::problems(state));
+    problems.extend(reports.conflicts.iter().filter(|one| one.app.is_none()).cloned());
     // If another controller has the newer state, no rescue is needed.
     problems.extend(volumes::older::problems::of_state(state).filter(|_| this.diverged.is_empty()));
     problems.extend(backup::problems::all(state, now));
@@ -85,6 +88,7 @@ pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts,
         problems.extend(volumes::problems::all(state, app, &reports.volumes, now));
         problems.extend(volumes::problems::dump_failed(state, &app.name));
         problems.extend(crate::accounts::departure::problem(state, app));
+        problems.extend(reports.conflicts.iter().filter(|one| one.app.as_ref() == Some(&app.name)).cloned());
         problems.extend(git_sync::problems::all(state, &app.name));
         problems.extend(replication::problems::all(state, &app.name));
     }

@@ -76,7 +76,8 @@ async fn gather(api: &Api, state: &State) -> MachineReports {
     for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {
         responses.entry(row.app).or_default().add(&row.windows[2]);
     }
-    MachineReports { responses, volumes, old_base_images, tag_checks, ..machines }
+    let conflicts = super::conflicts::all(&api.cluster, state);
+    MachineReports { conflicts, responses, volumes, old_base_images, tag_checks, ..machines }
 }
 
 fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, reports: &MachineReports) -> Status {

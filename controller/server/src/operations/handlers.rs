@@ -82,9 +82,8 @@ fn no_such_operation(id: OperationId) -> ApiError {
     ApiError::not_found(format!("there is no operation {id}; see `pontoon operation list`. Old ones are deleted"))
 }
 
-fn can_read(caller: &Caller, state: &State, Operation { plan, started_at, .. }: &Operation) -> bool {
-    let is_of_removed_project = state.project(&plan.project).is_some_and(|project| project.created_at > *started_at);
-    if is_of_removed_project || plan.is_of_cluster() {
+fn can_read(caller: &Caller, state: &State, operation @ Operation { plan, .. }: &Operation) -> bool {
+    if state.is_of_namesake(operation) || plan.is_of_cluster() {
         return caller.can_read_all();
     }
     if caller.check_role(&plan.project, Role::Viewer).is_ok() {

@@ -140,7 +140,9 @@ fn deploy_command(
     if plan.changes != shown.changes {
         return Err(ApiError::conflict(format!("{} has just been changed; try again", wanted.project.name)));
     }
+    let domains = plan.services.values().flat_map(|service| &service.domains);
     Ok(command::DeployProject {
+        near: domains.flat_map(|domain| pontoon_core::rules::domains::projects_near(state, domain)).collect(),
         project: wanted.project.name.clone(),
         is_group: wanted.is_group,
         services: plan.services,

@@ -43,6 +43,10 @@ impl Cluster {
 
     /// Proposes commands in one log entry. Each is applied or rejected on its own.
     pub(crate) async fn propose_all(&self, key: Key, commands: Vec<Command>) -> ApiResult<(Vec<Outcome>, u64)> {
+        if self.feed.look(State::feature_level) < pontoon_core::level::RULES {
+            let state = self.feed.snapshot();
+            commands.iter().try_for_each(|command| state.check_rules_before_proposing(command))?;
+        }
         let stamp = |(n, command)| {
             let key = key.of_item(n).unwrap_or_else(|| self.proposer.fresh_key());
             KeyedCommand { key, command }

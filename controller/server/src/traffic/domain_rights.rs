@@ -1,11 +1,12 @@
 //! Who may give an app a domain. Nobody proves that they own a name, so names near those of others need rights in both apps.
 
 use pontoon_core::State;
+use pontoon_core::rules::domains::{is_within, taken, zone};
 use pontoon_model::ProjectName;
 use pontoon_model::{AppName, Domain, DomainRow};
 
 use crate::rest::caller::Caller;
-use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::error::ApiResult;
 
 /// `app` is in `project`, or is about to be created there.
 pub(crate) fn check(
@@ -23,9 +24,7 @@ pub(crate) fn check(
     let neighbours = if is_new { neighbours(state, project, domain) } else { Vec::new() };
     match others_on_host(state, app, domain, is_new).chain(neighbours).find(|other| !caller.can_change(other)) {
         None => Ok(()),
-        Some(_) if caller.is_of_projects() => Err(ApiError::conflict(format!(
-            "{host} is taken by an app of another project, or lies above or below its domain; choose another name, or ask a cluster admin"
-        ))),
+        Some(_) if caller.is_of_projects() => Err(taken(domain).into()),
         Some(other) => caller.check_admin(&format!(", or deploy:{other} too, whose host {host} is")),
     }
 }
@@ -63,13 +62,4 @@ fn neighbours<'a>(state: &'a State, project: Option<&ProjectName>, domain: &Doma
     let nearest = above().filter(|row| Some(zone(&row.domain).len()) == nearest);
     let below = state.edge().domains().filter(|row| is_within(zone(&row.domain), own));
     nearest.chain(below).map(|row| &row.app).filter(|other| state.owning_project(other).as_ref() != project).collect()
-}
-
-/// The host name without `*.`.
-fn zone(domain: &Domain) -> &str {
-    domain.host().trim_start_matches("*.")
-}
-
-fn is_within(name: &str, zone: &str) -> bool {
-    name.strip_suffix(zone).is_some_and(|start| start.is_empty() || start.ends_with('.'))
 }

@@ -58,9 +58,9 @@ pub(crate) async fn add_domain(
 ) -> ApiResult<impl IntoResponse> {
     let domain = parse(&domain)?;
     domain.check_reachable().map_err(|error| ApiError::invalid(error.to_string()))?;
-    api.cluster
-        .feed
-        .look(|state| domain_rights::check(state, &caller, state.owning_project(&app).as_ref(), &app, &domain))?;
+    let state = api.cluster.newest_state().await?;
+    domain_rights::check(&state, &caller, state.owning_project(&app).as_ref(), &app, &domain)?;
+    let near = pontoon_core::rules::domains::projects_near(&state, &domain);
     if api.cluster.feed.look(|state| state.app(&app).is_some() && default_host_of(state, &app) == domain.host()) {
         return Err(ApiError::new(
             ErrorCode::Conflict,
@@ -71,7 +71,7 @@ pub(crate) async fn add_domain(
     let dialable = super::records::dialable(&api).await;
     let records =
         Some(api.cluster.feed.look(|state| super::records::of_host(state, &dialable, domain.host(), Some(&app))));
-    let Applied { index, body: changed } = api.cluster.change(key, command::AddDomain { app, domain }).await?;
+    let Applied { index, body: changed } = api.cluster.change(key, command::AddDomain { app, domain, near }).await?;
     Ok(Applied { index, body: DomainAdded { changed, already, records } })
 }
 

@@ -60,6 +60,15 @@ pub struct App {
     /// It gets newer images of its tag in the maintenance window.
     #[since(6)]
     pub updates_image: bool,
+    /// It stays the same in the trash.
+    #[since(7)]
+    pub id: crate::AppId,
+    #[since(7)]
+    pub permits: Permits,
+    /// Variables that Pontoon has set or removed: URLs of services, shared variables, and generated secrets.
+    /// Each has the last release from before that, up to which a rollback leaves the variable as it is.
+    #[since(7)]
+    pub managed_env: BTreeMap<String, ReleaseNumber>,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
     #[since(8)]
@@ -89,9 +98,18 @@ impl App {
             is_protected: false,
             replica: None,
             updates_image: false,
+            id: crate::AppId::default(),
+            permits: Permits::default(),
+            managed_env: BTreeMap::new(),
             #[cfg(feature = "next-level")]
             note: String::new(),
         }
+    }
+
+    /// Whether another row with this name is of the same app. Rows from before feature level 7 have only a time.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        let have_ids = ![self.id, other.id].contains(&crate::AppId::default());
+        if have_ids { self.id == other.id } else { self.created_at == other.created_at }
     }
 
     pub fn project_name(&self) -> crate::ProjectName {
@@ -118,6 +136,18 @@ pub struct Authors {
     pub jobs: BTreeMap<String, Email>,
     /// By the app of another project that it has a link to. Links of cluster admins are the cluster's, as grants are.
     pub links: BTreeMap<AppName, Email>,
+}
+
+/// What an app has been allowed to share with others. The rules of the state refuse everything else.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Permits {
+    /// Volumes, each with another service that a compose file has mounted it into.
+    pub volumes: BTreeSet<(String, AppName)>,
+    /// The other projects that it may have links to.
+    pub links: BTreeSet<crate::ProjectId>,
+    /// Its host names, each with another project that may have the same name, or one above or below it.
+    pub hosts: BTreeSet<(String, crate::ProjectId)>,
 }
 
 /// The live release, and the deployment that made it live.

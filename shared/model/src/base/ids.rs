@@ -56,6 +56,10 @@ ids! {
     OperationId(u64), "op";
     /// Something in the trash; never reused within a cluster.
     DeletionId(u64), "del";
+    /// Tells a project from others that have had its name. That of `default` is 0.
+    ProjectId(u64), "p";
+    /// Tells an app from others that have had its name.
+    AppId(u64), "a";
 }
 
 /// Identifies a command, so that a retry is not applied twice.

@@ -62,6 +62,9 @@ impl ServiceSettings {
     pub const USERS: [&str; 2] = ["app", "app_alt"];
     /// The variable of a PostgreSQL service with the password of [`Self::REPLICATION_ROLE`].
     pub const REPLICATION_PASSWORD: &str = "SERVICE_REPLICATION_PASSWORD";
+    /// The variables of a service that say who can log in.
+    pub const CREDENTIALS: [&str; 4] =
+        [Self::PASSWORD, Self::PREVIOUS_PASSWORD, Self::USER, Self::REPLICATION_PASSWORD];
     pub const REPLICATION_ROLE: &str = "pontoon_replication";
     /// The variable of a standby with the host name of its primary.
     pub const PRIMARY: &str = "PONTOON_PRIMARY";

@@ -397,6 +397,9 @@ pub struct Copies {
     /// The project that the data belonged to was removed. Only cluster admins reach it, and no new app gets it.
     #[since(6)]
     pub has_no_project: bool,
+    /// The removed project, which gets this data back if it returns from the trash.
+    #[since(7)]
+    pub former_project: Option<crate::ProjectId>,
     #[since(6)]
     pub retention: Option<Retention>,
     /// For each folder of the volumes, their replica and the members.

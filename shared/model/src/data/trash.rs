@@ -23,6 +23,15 @@ pub struct Deletion {
     pub members: BTreeMap<Email, Role>,
     /// The same for the groups of the identity provider.
     pub groups: BTreeMap<String, Role>,
+    /// Whose it was, also if that project had been removed before. `None` if that is not known.
+    #[since(7)]
+    pub owner: Option<crate::ProjectId>,
+    /// The apps at both ends of its links.
+    #[since(7)]
+    pub linked: BTreeMap<AppName, crate::AppId>,
+    /// How many API tokens have lost a scope with it. They do not get it back.
+    #[since(7)]
+    pub tokens: usize,
 }
 
 impl Deletion {

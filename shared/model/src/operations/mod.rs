@@ -31,6 +31,9 @@ pub struct Operation {
     pub outcome: Option<Outcome>,
     /// Only a drill has this.
     pub measured: Option<Box<drill::Measured>>,
+    /// The id of [`Plan::project`].
+    #[since(7)]
+    pub owner: Option<crate::ProjectId>,
 }
 
 /// What an operation is to do. It is fixed at the start.

@@ -43,6 +43,11 @@ pub struct Project {
     /// Set if the cluster has made it for a pull request, and will destroy it.
     #[since(6)]
     pub preview_of: Option<crate::git::PreviewOf>,
+    #[since(7)]
+    pub id: crate::ProjectId,
+    /// The Raft index of its creation, or its return from the trash. Earlier events may be those of a namesake.
+    #[since(7)]
+    pub has_name_since: u64,
 }
 
 /// Limits of all apps and databases of a project together.
@@ -80,6 +85,8 @@ impl Project {
             network: None,
             disk_used: None,
             preview_of: None,
+            id: crate::ProjectId::default(),
+            has_name_since: 0,
         }
     }
 
@@ -91,6 +98,11 @@ impl Project {
     /// The apps that belong to its group, if it has one.
     pub fn members(&self) -> impl Iterator<Item = &AppName> {
         self.services.values().filter(|service| !service.is_managed).map(|service| &service.app)
+    }
+
+    /// The names under which it may have data, apart from those of apps outside its compose file.
+    pub fn data_names(&self) -> impl Iterator<Item = &AppName> {
+        self.apps().chain(self.group.iter().map(|group| &group.name)).chain(&self.former_apps)
     }
 
     pub fn service_of(&self, app: &AppName) -> Option<(&String, &ProjectService)> {

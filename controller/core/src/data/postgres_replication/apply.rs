@@ -29,16 +29,7 @@ impl State {
         match (self.replication_of(app).cloned(), replicated) {
             (None, true) => {
                 self.check_replicable(app, *layout)?;
-                self.put_replication(ReplicationRow {
-                    app: app.clone(),
-                    version: 0,
-                    term: Term::default(),
-                    since: self.header.time,
-                    why: None,
-                    members: Default::default(),
-                    last_member: MemberId(0),
-                    layout: *layout,
-                });
+                self.add_replication(app, *layout);
             }
             (Some(row), true) if row.layout != *layout => {
                 if let Some(data) = self.volumes_of(app) {
@@ -61,6 +52,19 @@ impl State {
             _ => {}
         }
         Ok(Reply::Done)
+    }
+
+    pub(crate) fn add_replication(&mut self, app: &AppName, layout: Layout) {
+        self.put_replication(ReplicationRow {
+            app: app.clone(),
+            version: 0,
+            term: Term::default(),
+            since: self.header.time,
+            why: None,
+            members: Default::default(),
+            last_member: MemberId(0),
+            layout,
+        });
     }
 
     /// A service that is being created has no release yet.

@@ -76,6 +76,7 @@ fn remedy(problem: &Problem) -> Markup {
         ProjectNetworkOpen | ProjectDiskFull => {
             ui::offer(Endpoint::ListProjects, format!("/projects/{}", problem.subject), "Open the project")
         }
-        AuthorGone | Unknown => of_app(Tab::Overview, "Open the app"),
+        ProjectsOverlap => ui::offer(Endpoint::ListProjects, "/projects", "Open the projects"),
+        AuthorGone | TwoWriters | OldPassword | Unknown => of_app(Tab::Overview, "Open the app"),
     }
 }

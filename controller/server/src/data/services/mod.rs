@@ -6,6 +6,7 @@ pub(crate) mod import;
 pub(crate) mod password;
 mod recipes;
 pub(crate) mod update;
+pub(crate) mod urls;
 
 use std::collections::BTreeMap;
 

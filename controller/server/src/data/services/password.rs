@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
-use pontoon_core::command::{ChangeEnv, StepCommand};
+use pontoon_core::command::{ChangeEnv, ChangeLinks, StepCommand};
 use pontoon_core::operations::steps;
 use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
@@ -136,9 +136,9 @@ pub(crate) fn give(
             current.extend(renewed.clone());
             set.extend(renewed);
         }
-        commands.push(
-            ChangeEnv { app: app.clone(), set: env::sealed(cluster, state, app, &set)?, unset: Vec::new() }.into(),
-        );
+        // Unlike `ChangeEnv`, this makes them variables that a rollback leaves alone.
+        let env = env::sealed(cluster, state, app, &set)?;
+        commands.push(ChangeLinks { app: app.clone(), set: [].into(), unset: Vec::new(), env, stage: false }.into());
     }
     Ok(commands)
 }

@@ -6,7 +6,7 @@
 mod election;
 mod membership;
 mod protection;
-mod servos;
+pub(crate) mod servos;
 
 use std::time::Duration;
 

@@ -217,7 +217,7 @@ fn has_failed(draft: &mut Draft<'_>, members: Members<'_>, app: &App, deployment
     why.map(|why| rollout::fail(draft, deployment, why, Vec::new())).is_some()
 }
 
-pub(super) fn is_scaled_to_zero(state: &State, app: &App) -> bool {
+pub(crate) fn is_scaled_to_zero(state: &State, app: &App) -> bool {
     let process = state.live_release(&app.name).and_then(|release| release.main_process());
     process.is_some_and(|process| app.scale_of(process).count.total() == 0)
 }

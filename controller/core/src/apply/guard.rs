@@ -1,0 +1,50 @@
+//! Applies a command only if it keeps the rules of the state.
+
+use super::needs_deduplication;
+use crate::command::{Advance, Command};
+use crate::level::RULES;
+use crate::outcome::{Outcome, Rejected};
+use crate::rules;
+use crate::state::State;
+
+impl State {
+    pub(super) fn apply_within_rules(&mut self, command: &Command) -> Outcome {
+        if self.feature_level() < RULES || !can_be_refused(command) {
+            return self.apply_command(command);
+        }
+        let mut trial = self.clone();
+        let reply = trial.apply_command(command)?;
+        rules::check(self, &trial)?;
+        self.adopt(trial);
+        Ok(reply)
+    }
+
+    /// Below level 7, `apply` must accept what older controllers do, so the proposer checks the rules instead.
+    pub fn check_rules_before_proposing(&self, command: &Command) -> Result<(), Rejected> {
+        if self.feature_level() >= RULES || !can_be_refused(command) {
+            return Ok(());
+        }
+        let mut trial = self.clone();
+        match trial.apply_command(command) {
+            Ok(_) => rules::check(self, &trial),
+            // It may be the retry of a command that has succeeded.
+            Err(_) => Ok(()),
+        }
+    }
+}
+
+/// Reports and plans record or continue what has been accepted, and stopping something must always be possible.
+fn can_be_refused(command: &Command) -> bool {
+    match command {
+        Command::AdvanceOperation(command) => matches!(command.advance, Advance::Begin(_) | Advance::Revert(_)),
+        Command::AdvanceVolumeTask(_)
+        | Command::AdvanceWalArchive(_)
+        | Command::AdvanceReplica(_)
+        | Command::NoteOlderFolders(_)
+        | Command::CancelOperation(_)
+        | Command::CancelProjectDeploy(_)
+        | Command::CancelDeployment(_)
+        | Command::CancelBuild(_) => false,
+        _ => needs_deduplication(command),
+    }
+}

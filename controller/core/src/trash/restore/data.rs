@@ -1,0 +1,193 @@
+//! Brings back volumes, snapshots and files that were set aside.
+
+use std::collections::BTreeSet;
+
+use pontoon_model::{AppName, Copies, Deleted, DeletedVolume, Deletion, DeletionId, Location, ProjectId, VolumesRow};
+
+use crate::outcome::Rejected;
+use crate::state::{State, Trashed};
+use crate::trash::Notes;
+
+const REPLACED: &str = "a volume from the trash replaced it";
+
+impl State {
+    /// With the data of it that was deleted later: whoever removes an app often goes on to remove and prune its volumes.
+    pub(super) fn restore_data(&mut self, item: &Trashed, notes: &mut Notes) -> Result<(), Rejected> {
+        let mut items = Vec::new();
+        for id in self.later_deletions_of_data(item) {
+            items.push(self.take_from_trash(id)?);
+        }
+        // Newest first, so that the files of a volume are back before the volume.
+        for Trashed { deletion, rows } in items.iter().rev().map(|later| &**later).chain([item]) {
+            for owner in BTreeSet::from_iter(rows.copies.keys().chain(rows.volumes.keys())) {
+                if self.is_used_by_other_than(owner, deletion.owner) {
+                    return Err(Rejected::conflict(format!(
+                        "{owner} belongs to another project now, which must not get {}; free the name, then run \
+                         `pontoon trash restore {}`",
+                        deletion.what, item.deletion.id
+                    )));
+                }
+                if let Some(pruned) = rows.copies_of(owner) {
+                    self.restore_copies(owner, pruned.clone());
+                }
+                self.give_data_back(owner, deletion);
+                if let Some(removed) = rows.volumes_of(owner) {
+                    self.restore_volumes(removed, notes)?;
+                }
+            }
+        }
+        self.restore_volumes_of_later_removal(item, notes)
+    }
+
+    /// A project that was removed without its volumes may have been removed again, with them.
+    fn restore_volumes_of_later_removal(&mut self, item: &Trashed, notes: &mut Notes) -> Result<(), Rejected> {
+        let Trashed { deletion, rows } = item;
+        let Deleted::Project(_) = deletion.what else { return Ok(()) };
+        let trash = self.trash.clone();
+        let later = trash.range(deletion.id..).map(|(_, later)| later);
+        let removals = later.filter(|one| one.deletion.what == deletion.what && one.deletion.owner == deletion.owner);
+        for removed in removals.flat_map(|removal| removal.rows.volumes()) {
+            let is_ours = rows.app(&removed.app).is_some() || rows.group_named(&removed.app).is_some();
+            if is_ours && self.volumes_of(&removed.app).is_none() {
+                self.restore_volumes(removed, notes)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// For data that has left the trash without an app or a group.
+    pub(in crate::trash) fn give_data_back(&mut self, name: &AppName, deletion: &Deletion) {
+        if !self.is_left_data(name) {
+            return;
+        }
+        match self.project_of_deletion(deletion) {
+            Some(project) => self.give_data(name, &project),
+            None => self.orphan_data(name, deletion.owner),
+        }
+    }
+
+    /// Whether an app, a group or data of another project has the name.
+    pub(super) fn is_used_by_other_than(&self, name: &AppName, project: Option<ProjectId>) -> bool {
+        let is_used = self.has_data(name) || self.app(name).is_some() || self.group_named(name).is_some();
+        is_used && self.owner_id(name) != project
+    }
+
+    /// Oldest first. Of each volume only the first removal counts, since later ones have the files of a successor.
+    fn later_deletions_of_data(&self, Trashed { deletion, rows }: &Trashed) -> Vec<DeletionId> {
+        let mut owners = BTreeSet::from_iter(rows.apps.keys());
+        owners.extend(rows.projects().filter_map(|project| Some(&project.group.as_ref()?.name)));
+        let of_group = self.missing_volumes_of_group(rows);
+        let own_volumes = rows.volumes().flat_map(|row| row.volumes.keys().map(|volume| (&row.app, volume)));
+        let mut volumes = BTreeSet::from_iter(own_volumes);
+        let mut found = Vec::new();
+        for later in self.trash().filter(|later| later.id > deletion.id && later.owner == deletion.owner) {
+            let is_of_it = match &later.what {
+                Deleted::Files(owner) => owners.contains(owner) || volumes.iter().any(|(of, _)| *of == owner),
+                Deleted::Volume(DeletedVolume { app, volume }) => {
+                    (owners.contains(app) || of_group.contains(&(app, volume))) && volumes.insert((app, volume))
+                }
+                Deleted::App(_) | Deleted::Project(_) => false,
+            };
+            if is_of_it {
+                found.push(later.id);
+            }
+        }
+        found
+    }
+
+    /// Those that a compose service in `rows` mounts and its group no longer has, with the group's name.
+    fn missing_volumes_of_group<'a>(&'a self, rows: &'a Self) -> BTreeSet<(&'a AppName, &'a String)> {
+        let mut missing = BTreeSet::new();
+        for then in rows.projects() {
+            let Some(group) = self.project(&then.name).and_then(|now| now.group.as_ref()) else { continue };
+            let releases = then.members().filter_map(|app| rows.live_release(app));
+            let mounted = releases.flat_map(|release| release.settings.volumes.keys());
+            missing.extend(mounted.filter(|name| !self.has_volume(&group.name, name)).map(|name| (&group.name, name)));
+        }
+        missing
+    }
+
+    pub(super) fn has_volume(&self, owner: &AppName, name: &str) -> bool {
+        self.volumes_of(owner).is_some_and(|row| row.volumes.contains_key(name))
+    }
+
+    pub(in crate::trash) fn restore_copies(&mut self, owner: &AppName, mut pruned: Copies) {
+        self.change_copies(owner, |copies| {
+            let numbers = copies.snapshots.iter().chain(&pruned.snapshots).map(|snapshot| snapshot.number);
+            copies.snapshots_made = numbers.fold(copies.snapshots_made, u32::max);
+            // Numbers begin again when nothing is left under a name.
+            for snapshot in &mut pruned.snapshots {
+                if copies.snapshot(snapshot.number).is_some() {
+                    copies.snapshots_made += 1;
+                    snapshot.number = copies.snapshots_made;
+                }
+            }
+            copies.snapshots.splice(..0, pruned.snapshots);
+            copies.repositories.splice(..0, pruned.repositories);
+            copies.leftovers.splice(..0, pruned.leftovers);
+            copies.archive.histories.splice(..0, pruned.archive.histories);
+        });
+    }
+
+    fn restore_volumes(&mut self, removed: &VolumesRow, notes: &mut Notes) -> Result<(), Rejected> {
+        let (owner, mut row) = (&removed.app, removed.clone());
+        let location = |name: &String| removed.folder(name).map(|folder| Location::on(&removed.host, folder));
+        // Another removal of the same project may have brought them back.
+        row.volumes.retain(|name, _| self.volumes_of(owner).is_none_or(|now| now.folder(name) != removed.folder(name)));
+        let leftovers = self.copies_of(owner).map(|copies| copies.leftovers.clone()).unwrap_or_default();
+        let is_there = |name: &String| {
+            leftovers.iter().any(|one| one.delete_at.is_none() && Some(&one.location) == location(name).as_ref())
+        };
+        for (name, _) in row.volumes.extract_if(.., |name, _| !is_there(name)) {
+            notes.push(format!("the files of the volume {name} of {owner} are gone; restore a snapshot"));
+        }
+        if row.volumes.is_empty() {
+            return Ok(());
+        }
+        self.make_room_for(&row, notes)?;
+        let restored = Vec::from_iter(row.volumes.keys().filter_map(location));
+        row.volumes.extend(self.volumes_of(owner).into_iter().flat_map(|now| now.volumes.clone()));
+        self.put_volumes(owner, Some(row));
+        self.change_copies(owner, |copies| copies.leftovers.retain(|one| !restored.contains(&one.location)));
+        self.begin_new_history(owner);
+        self.follow_volumes(owner);
+        Ok(())
+    }
+
+    /// Puts the volumes that have taken the place of these into the trash.
+    fn make_room_for(&mut self, coming: &VolumesRow, notes: &mut Notes) -> Result<(), Rejected> {
+        let (owner, host) = (&coming.app, &coming.host);
+        self.make_idle(owner)?;
+        let Some(now) = self.volumes_of(owner).cloned() else { return Ok(()) };
+        let (replaced, staying): (Vec<_>, Vec<_>) =
+            now.volumes.keys().partition(|name| coming.volumes.contains_key(*name));
+        if now.host != *host && !staying.is_empty() {
+            return Err(Rejected::conflict(format!(
+                "these files are on {host}, and the other volumes of {owner} are on {} now; run `pontoon volume move \
+                 --app {owner} --to {host}` first",
+                now.host
+            )));
+        }
+        for name in replaced {
+            let running = self.volume_users(owner).filter_map(|servo| self.release(&servo.app, servo.release));
+            if let Some(user) = Vec::from_iter(running).iter().find(|one| one.settings.volumes.contains_key(name)) {
+                return Err(Rejected::conflict(format!("{0} runs on other files now; scale {0} to 0 first", user.app)));
+            }
+            let before = self.clone();
+            self.dissolve_members(owner, REPLACED);
+            self.set_aside(owner, |other| other == name, REPLACED, None);
+            let id = self.put_volume_into_trash(&before, owner, name);
+            notes.push(format!(
+                "the volume {name} of {owner} had other files; `pontoon trash restore {id}` brings those back"
+            ));
+        }
+        Ok(())
+    }
+
+    /// A group runs where its volumes are.
+    pub(super) fn follow_volumes(&mut self, owner: &AppName) {
+        if let Some((project, row)) = self.group_named(owner).cloned().zip(self.volumes_of(owner).cloned()) {
+            self.move_group(&project.name, &row.host);
+        }
+    }
+}
