@@ -172,7 +172,10 @@ fn wal_is_deleted_once_no_base_backup_needs_it() {
         append(&mut world, 3);
     }
     assert_eq!(expired(&world), []);
-    base(&mut world);
+    world.tick(Duration::from_hours(48));
+    let scheduled = StartVolumeTask { scheduled: true, ..StartVolumeTask::new(name("db"), VolumeAction::Snapshot) };
+    world.apply(scheduled).unwrap();
+    finish_base(&mut world);
     assert_eq!(expired(&world), [Range { start: 0, end: 3 }]);
     service(&mut world, "copy", &[Capability::WalArchive]);
     let from = Some(name("db"));
@@ -245,6 +248,8 @@ fn first_base_backups_push_out_no_regular_one() {
     use BaseReason::*;
     assert_eq!(kept(&world), [(1, Regular), (2, Regular), (3, NewService)]);
     for _ in 0..3 {
+        // Until then, one that is pushed out stays.
+        world.tick(Deletion::KEPT);
         restore(&mut world, 1);
         begin(&mut world).unwrap();
         first_base(&mut world);

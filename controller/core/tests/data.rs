@@ -18,8 +18,12 @@ fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
 
 /// Hosts `a` and `b` in one site and `c` in another, with the service `db` on `a`.
 fn world() -> World {
+    world_at(level::NEWEST)
+}
+
+fn world_at(level: u32) -> World {
     let mut world = World::new();
-    (2..=level::NEWEST).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+    (2..=level).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
     for (host, site) in [("a", "east"), ("b", "east"), ("c", "west")] {
         world.host(host, site, MemoryBytes::mib(4096));
         let incarnation = world.state.host(&name(host)).unwrap().incarnation;
@@ -183,22 +187,70 @@ fn a_former_leader_cannot_finish_a_task() {
     );
 }
 
+fn numbers(world: &World) -> Vec<u32> {
+    copies(world).snapshots.iter().map(|snapshot| snapshot.number).collect()
+}
+
+fn set_schedule(world: &mut World, every_minutes: u32, keep: u32) {
+    let mut settings = world.state.live_release(&name("db")).unwrap().settings.clone();
+    settings.snapshots = Some(SnapshotSchedule { every_secs: every_minutes * 60, keep, ..Default::default() });
+    world.build_with(&name("db"), HealthCheck::default(), settings).unwrap();
+    world.converge();
+}
+
+fn snapshot_after(world: &mut World, minutes: u64, scheduled: bool) {
+    world.tick(Duration::from_mins(minutes));
+    world.apply(StartVolumeTask { scheduled, ..StartVolumeTask::new(name("db"), VolumeAction::Snapshot) }).unwrap();
+    store_snapshot(world, None).unwrap();
+}
+
 #[test]
-fn snapshots_on_request_push_out_no_scheduled_one_for_48_hours() {
-    let mut world = world();
-    world
-        .apply(StartVolumeTask { app: name("db"), action: VolumeAction::Snapshot, scheduled: true, only: [].into() })
-        .unwrap();
-    step(&mut world, TaskStep::Begin).unwrap();
-    store_snapshot(&mut world, None).unwrap();
-    let numbers = |world: &World| Vec::from_iter(copies(world).snapshots.iter().map(|snapshot| snapshot.number));
-    for _ in 0..5 {
-        snapshot(&mut world, None).unwrap();
+fn neither_new_settings_nor_a_burst_delete_a_snapshot_within_48_hours() {
+    const WEEK: u32 = 7 * 24 * 60;
+    for (before, was_scheduled) in [(WEEK, true), (WEEK, false), (0, false)] {
+        for (every, keep, is_scheduled) in [(1, 2, true), (1, 1, true), (1, 1, false), (before, 2, false)] {
+            let (mut world, case) = (world(), (before, was_scheduled, every, keep, is_scheduled));
+            set_schedule(&mut world, before, 2);
+            (0..2).for_each(|_| snapshot_after(&mut world, before.into(), was_scheduled));
+            set_schedule(&mut world, every, keep);
+            for minutes in [1, 1, 1, 1, 47 * 60, 1] {
+                snapshot_after(&mut world, minutes, is_scheduled);
+                assert_eq!(numbers(&world)[..2], [1, 2], "{case:?}");
+            }
+            (0..2).for_each(|_| snapshot_after(&mut world, 60, true));
+            assert!(numbers(&world)[0] > 2, "{case:?}");
+        }
     }
+}
+
+#[test]
+fn a_steady_schedule_keeps_no_more_snapshots_than_it_says() {
+    let mut world = world();
+    set_schedule(&mut world, 1, 2);
+    (0..6).for_each(|_| snapshot_after(&mut world, 1, true));
+    assert_eq!(numbers(&world), [5, 6]);
+}
+
+#[test]
+fn a_long_burst_of_snapshots_loses_only_its_own() {
+    let mut world = world();
+    (0..110).for_each(|_| snapshot_after(&mut world, 0, false));
+    assert_eq!(numbers(&world), Vec::from_iter((1..=100).chain([109, 110])));
+}
+
+#[test]
+fn at_level_6_snapshots_on_request_push_out_each_other_but_no_scheduled_one() {
+    let mut world = world_at(6);
+    snapshot_after(&mut world, 0, true);
+    (0..5).for_each(|_| snapshot_after(&mut world, 0, false));
     assert_eq!(numbers(&world), [1, 5, 6]);
-    world.tick(Deletion::KEPT);
-    snapshot(&mut world, None).unwrap();
+    snapshot_after(&mut world, 48 * 60, false);
     assert_eq!(numbers(&world), [5, 6, 7]);
+
+    world.apply(RaiseFeatureLevel { to: level::RULES }).unwrap();
+    set_schedule(&mut world, 1, 2);
+    (0..4).for_each(|_| snapshot_after(&mut world, 1, true));
+    assert_eq!(numbers(&world), [5, 6, 7, 10, 11]);
 }
 
 #[test]
@@ -246,7 +298,10 @@ fn snapshots_follow_their_schedule_go_to_another_site_and_keep_a_good_one() {
         Place::Host(name("c"))
     );
     for unverified in [None, None, Some("bad"), Some("bad"), Some("bad")] {
-        snapshot(&mut world, unverified).unwrap();
+        world.tick(Duration::from_hours(24));
+        let scheduled = StartVolumeTask { scheduled: true, ..StartVolumeTask::new(name("db"), VolumeAction::Snapshot) };
+        world.apply(scheduled).unwrap();
+        store_snapshot(&mut world, unverified).unwrap();
     }
     assert_eq!(copies(&world).snapshots.iter().map(|snapshot| snapshot.number).collect::<Vec<_>>(), [2, 4, 5]);
     assert_eq!((due(&world, 23 * 60), due(&world, 24 * 60)), (None, Some(VolumeAction::Snapshot)));

@@ -324,6 +324,10 @@ fn a_move_ends_when_either_of_its_hosts_is_lost() {
 #[test]
 fn hourly_snapshots_share_a_repository_and_thin_out_by_age() {
     let mut world = replicated(Failover::Manual);
+    let mut settings = world.state.live_release(&app()).unwrap().settings.clone();
+    settings.snapshots = Some(SnapshotSchedule { every_secs: 3600, ..Default::default() });
+    world.build_with(&app(), HealthCheck::default(), settings).unwrap();
+    world.converge();
     let first = snapshot(&mut world);
     for _ in 0..40 * 24 {
         world.tick(60 * MINUTE);

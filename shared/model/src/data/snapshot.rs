@@ -407,6 +407,10 @@ pub struct Copies {
     pub last_copies: BTreeMap<String, LastCopy>,
     #[since(7)]
     pub older: Option<OlderVolumes>,
+    /// By the number of a snapshot: until when its schedule would keep it. Once newer snapshots have pushed it out,
+    /// that is at most 48 hours later.
+    #[since(7)]
+    pub held_until: BTreeMap<u32, Timestamp>,
 }
 
 /// How many snapshots are kept, and for how long. Lower numbers take effect only after the time for which the trash keeps things.

@@ -1,10 +1,11 @@
 //! Which snapshots are kept, and the repositories of the incremental ones.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use pontoon_model::{
-    AppName, BaseReason, Copies, Deletion, DumpState, Repository, Retention, Timestamp, VolumeAction, VolumeSnapshot,
-    VolumeTask,
+    AppName, BaseReason, Copies, Deletion, DumpState, Repository, Retention, SnapshotSchedule, Timestamp, VolumeAction,
+    VolumeSnapshot, VolumeTask,
 };
 
 use crate::data::commands::NoteDamaged;
@@ -17,12 +18,16 @@ const HOUR: u64 = 3600 * 1000;
 pub(super) const DAY: u64 = 24 * HOUR;
 /// Up to each age, the first snapshot of every period of this length is kept. Each period is a multiple of the one before.
 const PERIODS: [(u64, u64); 4] = [(DAY, HOUR), (7 * DAY, DAY), (91 * DAY, 7 * DAY), (u64::MAX, 28 * DAY)];
+/// Of the snapshots on request that were pushed out early, so that a script in a loop cannot fill a disk. It is also
+/// the highest `keep`.
+const MOST_HELD: usize = 100;
 
 impl State {
     pub(super) fn keep_snapshot(&mut self, app: &AppName, task: &VolumeTask, snapshot: &VolumeSnapshot) {
         self.change_task(app, |task| task.scratch.retain(|location| *location != snapshot.location));
         let before = self.copies_of(app).and_then(|copies| copies.retention);
-        let retention = Retention::following(before, volumes::schedule(self, app), self.header.time);
+        let schedule = volumes::schedule(self, app);
+        let retention = Retention::following(before, schedule, self.header.time);
         let is_recorded = self.feature_level() >= crate::level::TRASH;
         let is_first = |copies: &Copies| copies.snapshots.iter().all(|known| known.location != snapshot.location);
         if snapshot.added.is_some() && self.copies_of(app).is_some_and(is_first) {
@@ -54,6 +59,12 @@ impl State {
             ));
             kept.extend(thinned(&copies.snapshots, retention.days, snapshot.at));
         });
+        if self.feature_level() >= crate::level::RULES {
+            self.change_copies(app, |copies| {
+                renew_holds(copies, schedule);
+                kept.extend(held(copies, &kept, snapshot.at));
+            });
+        }
         self.delete_snapshots(app, |number| !kept.contains(&number));
         if task.action != VolumeAction::Destroy {
             return self.end_volume_task(app, None);
@@ -72,6 +83,7 @@ impl State {
         }
         self.change_copies(app, |copies| {
             copies.snapshots.retain(|snapshot| !which(snapshot.number));
+            copies.held_until.retain(|number, _| !which(*number));
             forget_unused_histories(copies);
         });
         self.delete_empty_repositories(app);
@@ -128,6 +140,46 @@ fn retained(snapshots: &[VolumeSnapshot], keep: usize) -> BTreeSet<u32> {
         [newest.clone().find(is_verified), regular.clone().find(is_verified), newest.clone().find(has_dumps)];
     let kept = regular.take(keep).chain(first_bases.take(keep)).chain(verified.into_iter().flatten());
     kept.map(|snapshot| snapshot.number).collect()
+}
+
+/// Updates [`Copies::held_until`] after a snapshot was added.
+fn renew_holds(Copies { snapshots, held_until, .. }: &mut Copies, schedule: SnapshotSchedule) {
+    let Some((new, earlier)) = snapshots.split_last() else { return };
+    let (grace, recorded) = (new.at.plus(Deletion::KEPT), std::mem::take(held_until));
+    let (before, after) = (expiries(earlier, schedule), expiries(snapshots, schedule));
+    for number in earlier.iter().map(|snapshot| snapshot.number) {
+        // There is no record of a snapshot from an earlier feature level, or from the trash.
+        let expected = recorded.get(&number).copied().unwrap_or(grace);
+        let expected = expected.max(before.get(&number).copied().unwrap_or_default());
+        let until = match after.get(&number) {
+            Some(expiry) => expected.max(*expiry),
+            None => expected.min(grace),
+        };
+        held_until.insert(number, until);
+    }
+    held_until.insert(new.number, after.get(&new.number).copied().unwrap_or(grace));
+}
+
+/// For each snapshot that `keep` retains: when scheduled snapshots alone would push it out.
+fn expiries(snapshots: &[VolumeSnapshot], schedule: SnapshotSchedule) -> BTreeMap<u32, Timestamp> {
+    let Some(newest) = snapshots.last() else { return BTreeMap::new() };
+    let every = Duration::from_secs(schedule.every_secs.into());
+    let expiry = |number: u32| {
+        if every.is_zero() {
+            return Timestamp(u64::MAX);
+        }
+        let newer = snapshots.iter().filter(|one| one.number > number && one.reason() == BaseReason::Regular).count();
+        newest.at.plus(every * schedule.keep.saturating_sub(newer as u32).max(1))
+    };
+    retained(snapshots, schedule.keep as usize).into_iter().map(|number| (number, expiry(number))).collect()
+}
+
+/// The numbers of the snapshots that stay besides `kept`. The oldest come first, so a long burst only loses its own.
+fn held(copies: &Copies, kept: &BTreeSet<u32>, now: Timestamp) -> Vec<u32> {
+    let is_held = |one: &&VolumeSnapshot| copies.held_until.get(&one.number).is_some_and(|until| now < *until);
+    let all = copies.snapshots.iter().filter(is_held).filter(|one| !kept.contains(&one.number));
+    let requested = all.clone().filter(|one| one.is_requested).take(MOST_HELD);
+    requested.chain(all.filter(|one| !one.is_requested)).map(|one| one.number).collect()
 }
 
 /// The numbers of the incremental snapshots that are kept for their age. Most of a damaged repository is still of use, but it
