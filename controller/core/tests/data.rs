@@ -507,3 +507,25 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn files_and_snapshots_in_the_trash_do_not_count_against_a_quota() {
+    let (mut world, project) = (world(), name::<ProjectName>("team"));
+    world.apply(CreateProject { project: project.clone(), copy: None }).unwrap();
+    let app = name("db");
+    world.apply(AddToProject { project: project.clone(), app, create: false, env: [].into(), keep: false }).unwrap();
+    world.converge();
+    snapshot(&mut world, None).unwrap();
+    world.apply(DestroyApp { name: name("db") }).unwrap();
+    let Copies { leftovers, snapshots, .. } = copies(&world);
+    let (files, backup) = (&leftovers[0].location.path, &snapshots[0].location.path);
+    let counted = |world: &World| {
+        let folders = volumes::disk_use::CountedFolders::of(&world.state, &project);
+        [("a", files), ("c", backup), ("b", files)].map(|(host, folder)| folders.contains(&name(host), folder))
+    };
+    assert_eq!(counted(&world), [true; 3]);
+    for (snapshots, expected) in [(false, [false, true, true]), (true, [false, false, true])] {
+        world.apply(PruneVolumes { app: name("db"), snapshots }).unwrap();
+        assert_eq!(counted(&world), expected);
+    }
+}

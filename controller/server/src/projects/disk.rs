@@ -6,6 +6,7 @@ use std::time::Duration;
 use pontoon_api::problems::{Problem, ProblemKind, Severity};
 use pontoon_core::State;
 use pontoon_core::command::NoteDiskUse;
+use pontoon_core::data::volumes::disk_use::CountedFolders;
 use pontoon_model::{MemoryBytes, Place, Project, ProjectName};
 use pontoon_proto::ReportedUsage;
 
@@ -46,10 +47,10 @@ impl LeaderTask for DiskMeter {
 /// Its folders on all hosts, its snapshots in the backup target, and its releases.
 pub(super) fn used_by(state: &State, project: &ProjectName, reports: &[ReportedUsage]) -> MemoryBytes {
     let names = BTreeSet::from_iter(state.names_in(project));
-    let is_own = |folder: &str| {
-        folder.split('/').next().and_then(|name| name.parse().ok()).is_some_and(|name| names.contains(&&name))
-    };
-    let folders = reports.iter().flat_map(|report| &report.usage.volumes).filter(|(folder, _)| is_own(folder));
+    let counted = &CountedFolders::of(state, project);
+    let folders = reports
+        .iter()
+        .flat_map(|report| report.usage.volumes.iter().filter(|(folder, _)| counted.contains(&report.host, folder)));
     let snapshots = names.iter().filter_map(|name| state.copies_of(name)).flat_map(|copies| &copies.snapshots);
     let stored = snapshots.filter(|snapshot| matches!(snapshot.location.place, Place::Storage(_)));
     let stored = stored.map(|snapshot| MemoryBytes(snapshot.added.unwrap_or(snapshot.size)));

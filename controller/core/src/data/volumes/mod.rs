@@ -1,6 +1,7 @@
 //! Decisions about volumes: which tasks are due, and which hosts get copies.
 
 mod apply;
+pub mod disk_use;
 pub mod dumps;
 mod snapshots;
 mod tasks;
