@@ -529,3 +529,22 @@ fn files_and_snapshots_in_the_trash_do_not_count_against_a_quota() {
         assert_eq!(counted(&world), expected);
     }
 }
+
+#[test]
+fn backups_know_the_last_extensions_of_their_service_after_the_trash_has_forgotten_it() {
+    let mut world = world();
+    snapshot_after(&mut world, 1, false);
+    let mut settings = world.state.live_release(&name("db")).unwrap().settings.clone();
+    settings.runtime = Some(Runtime::new("procfile-13", &["postgis".into()]));
+    world.build_with(&name("db"), HealthCheck::default(), settings).unwrap();
+    world.converge();
+    world.apply(DestroyApp { name: name("db") }).unwrap();
+    world.tick(Deletion::KEPT);
+    world.apply(Purge { deletion: DeletionId(1), reason: PurgeReason::Expired }).unwrap();
+
+    service(&mut world, "db", "a");
+    snapshot_after(&mut world, 1, false);
+    world.apply(DestroyApp { name: name("db") }).unwrap();
+    let setups = copies(&world).snapshots.into_iter().map(|snapshot| snapshot.service.unwrap());
+    assert_eq!(Vec::from_iter(setups.map(|setup| setup.packages.contains("postgis"))), [true, false]);
+}

@@ -199,6 +199,19 @@ replay() {
     done
 }
 
+# Without its library, the tables that use an extension cannot be read.
+check_extensions() { # DATABASE
+    local options
+    options=$(PGDATABASE=$1 sql <<'SQL'
+SELECT string_agg(DISTINCT '--extension ' || CASE WHEN extname ~ '^(postgis|address_standardizer)' THEN 'postgis'
+    ELSE replace(regexp_replace(extname, '^pg_', ''), '_', '-') END, ' ')
+FROM pg_catalog.pg_extension WHERE extname NOT IN (SELECT name FROM pg_catalog.pg_available_extensions)
+SQL
+    )
+    [ -z "$options" ] || fail "the database $1 uses extensions that are not installed; create or update the service" \
+        "that the backup belongs to with $options, and restore again"
+}
+
 # Fails unless the app could use what was restored.
 check_databases() {
     local name next='restore an earlier time or backup'
@@ -209,6 +222,7 @@ check_databases() {
     sql --record-separator-zero -c "SELECT datname FROM pg_database WHERE $usable AND datallowconn" | while IFS= read -r -d '' name; do
         PGDATABASE=$name sql --output /dev/null -c 'SELECT count(*) FROM pg_catalog.pg_class' ||
             fail "the database $name cannot be opened; $next"
+        check_extensions "$name"
     done
 }
 

@@ -66,7 +66,7 @@ pub use data::replication::{
     Term, WalPosition,
 };
 pub use data::serial::{CopyKind, LastCopy, OlderVolumes, PlaceSerial, PlaceSerials};
-pub use data::service::{Capability, ServiceSettings};
+pub use data::service::{Capability, ServiceSettings, ServiceSetup};
 pub use data::snapshot::{
     Copies, CopiesRow, EndedTask, FileType, Leftover, Location, Loss, Place, Repository, Retention, SnapshotFile,
     SnapshotSchedule, VolumeAction, VolumeSnapshot, VolumeTask,

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Link, wire};
+use crate::{CpuMillis, Link, MemoryBytes, wire};
 
 /// `[service]`. The commands are lines as in a Procfile.
 #[wire]
@@ -48,6 +49,19 @@ pub enum Capability {
     AlternateUser,
     /// Its `dump` command writes a base backup, and its WAL can be archived: it has `backup.sh`.
     WalArchive,
+}
+
+/// What a service has besides its data. Its backups keep this, because they outlive it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ServiceSetup {
+    pub kind: String,
+    /// Debian's packages, including those of its extensions.
+    pub packages: BTreeSet<String>,
+    pub memory: MemoryBytes,
+    pub cpu: CpuMillis,
+    pub has_replicas: bool,
+    /// The names of its variables, except those of its accounts.
+    pub variables: BTreeSet<String>,
 }
 
 impl ServiceSettings {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AppName, Architecture, BaseBackup, BaseReason, Digest, HostName, LastCopy, OlderVolumes, RecoveryTarget, Replica,
-    Secret, ServoId, Takeover, Timestamp, WalArchive, WalStart, wire,
+    Secret, ServiceSetup, ServoId, Takeover, Timestamp, WalArchive, WalStart, wire,
 };
 
 /// `[snapshots]`
@@ -134,6 +134,9 @@ pub struct VolumeSnapshot {
     /// Where the archived WAL ended when a base backup was complete.
     #[since(6)]
     pub archived_lsn: Option<u64>,
+    /// Set if it is the backup of a service.
+    #[since(7)]
+    pub service: Option<ServiceSetup>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -192,6 +195,7 @@ impl VolumeSnapshot {
             dumps: Vec::new(),
             is_requested: false,
             archived_lsn: None,
+            service: None,
         }
     }
 

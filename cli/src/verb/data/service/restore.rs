@@ -3,10 +3,12 @@
 use anyhow::{Context, bail};
 use clap::Args;
 use pontoon_api::call;
-use pontoon_api::data::services::{CreateService, ForkedData, Service};
+use pontoon_api::data::services::{CreateService, ForkedData, Kind, Service};
 use pontoon_api::data::volumes::AppData;
 use pontoon_kit::clock;
-use pontoon_model::{AppName, BaseReason, HostName, RecoveryTarget, RestorableRange, Timestamp, VolumeAction};
+use pontoon_model::{
+    AppName, BaseReason, HostName, RecoveryTarget, RestorableRange, ServiceSetup, Timestamp, VolumeAction,
+};
 
 use super::moment::{self, Moment};
 use super::{NameArg, create, find};
@@ -96,20 +98,39 @@ async fn copy(
 ) -> anyhow::Result<()> {
     let name = &data.app;
     let mut service = CreateService { host, ..CreateService::named(new.clone()) };
+    let snapshot = data.snapshots.iter().find(|snapshot| snapshot.number == source.snapshot);
+    let setup = snapshot.and_then(|snapshot| snapshot.service.as_ref());
     if exists {
         service.like = Some(name.clone());
     } else {
-        let kind = data
-            .snapshots
-            .iter()
-            .find(|snapshot| snapshot.number == source.snapshot)
-            .and_then(|snapshot| snapshot.dump_of.clone());
+        let built_in = setup.and_then(|setup| Kind::named(&setup.kind).ok());
+        let kind = built_in.map(|kind| kind.name.to_owned()).or_else(|| snapshot?.dump_of.clone());
         service.kind =
             Some(kind.with_context(|| format!("{name} is not a service; create it again, and restore it in place"))?);
     }
     service.data = Some(ForkedData { from: name.clone(), snapshot: Some(source.snapshot), until: source.until });
     create_copy(session, service, name, Some(source.snapshot)).await?;
+    match setup {
+        _ if exists => {}
+        Some(setup) => note_differences(setup, name, new),
+        None => output::note(&format!(
+            "note: this backup does not record the size of {name}, so {new} is a single server with the default \
+             memory; `pontoon scale --memory SIZE --app {new}` changes that"
+        )),
+    }
     print_copy(session, new, name, source.time).await
+}
+
+fn note_differences(setup: &ServiceSetup, original: &AppName, new: &AppName) {
+    if setup.has_replicas {
+        output::note(&format!("note: unlike {original}, {new} has no replicas; `pontoon protect {new}` adds them"));
+    }
+    if !setup.variables.is_empty() {
+        let names = Vec::from_iter(setup.variables.iter().map(String::as_str)).join(", ");
+        output::note(&format!(
+            "note: backups lack the variables of {original} ({names}); set them with `pontoon env set --app {new}`"
+        ));
+    }
 }
 
 async fn create_copy(

@@ -102,6 +102,7 @@ impl State {
     /// For an app that is being destroyed. Its volumes wait for the next app of this name, but a new service starts empty.
     pub(crate) fn release_volumes(&mut self, app: &AppName) {
         self.end_volume_task(app, Some("the app was destroyed".into()));
+        self.record_last_setup(app);
         self.dissolve_members(app, "the service was destroyed");
         self.remove_replication(app);
         let is_service = self.service(app).is_some();

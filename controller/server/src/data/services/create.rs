@@ -15,9 +15,9 @@ use pontoon_core::operations::steps::{self, NewService};
 use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
 use pontoon_model::operations::{Backup, Step};
-use pontoon_model::{AppName, Digest, HostName, Layout, Link, MemoryBytes, ProjectName, ServiceSettings};
+use pontoon_model::{AppName, Digest, HostName, Layout, Link, MemoryBytes, ProjectName, ServiceSettings, ServiceSetup};
 
-use super::recipes::{Additions, Recipe};
+use super::recipes::{Additions, Recipe, extension_packages};
 use super::{credentials_of, find, random_password, runtime_of, settings_of, state_of};
 use crate::apps::scale::set_scale;
 use crate::apps::{env, membership};
@@ -43,10 +43,11 @@ pub(super) async fn start(builder: &Builder, caller: &Caller, key: Key, body: &C
         return Ok(started);
     }
     let attach = body.attach.as_ref().map(|to| attachment(&state, caller, &body.name, to)).transpose()?;
+    let data = body.data.as_ref().map(|data| checked_data(&state, caller, body, data)).transpose()?;
     let project = project_of(&state, caller, body)?;
     let new = NewService {
         like: None,
-        data: body.data.as_ref().map(|data| checked_data(&state, caller, body, data)).transpose()?,
+        data,
         host: body.host.clone(),
         has_replicas: replicas_of(body)? != Replicas::None,
         attach,
@@ -75,7 +76,8 @@ fn project_of(state: &State, caller: &Caller, body: &CreateService) -> ApiResult
         caller.check_app(original, Role::Admin)?;
     }
     let related = original.or(body.attach.as_ref().map(|to| &to.app)).and_then(|name| state.app(name));
-    membership::project_for(caller, body.project.clone().or(related.map(|app| app.project_name())))
+    let of_data = body.data.as_ref().and_then(|data| state.owning_project(&data.from));
+    membership::project_for(caller, body.project.clone().or(related.map(|app| app.project_name())).or(of_data))
 }
 
 fn attachment(state: &State, caller: &Caller, service: &AppName, to: &AttachTo) -> ApiResult<Step> {
@@ -296,6 +298,21 @@ async fn check_source(fetcher: &Fetcher, body: &CreateService, parts: &Parts) ->
     Ok(())
 }
 
+/// Of the service whose backup the new one gets.
+fn saved_setup<'a>(state: &'a State, body: &CreateService) -> Option<&'a ServiceSetup> {
+    let data = body.data.as_ref()?;
+    state.copies_of(&data.from)?.snapshot(data.snapshot?)?.service.as_ref()
+}
+
+/// The built-in kind of a backup that `original` could not load, as it has only taken over the name of its service.
+fn kind_of_predecessor(state: &State, original: &AppName, saved: &ServiceSetup) -> Option<Kind> {
+    let present = state.service_setup(original)?;
+    if present.kind == saved.kind && extension_packages(saved).all(|name| present.packages.contains(name)) {
+        return None;
+    }
+    Kind::named(&saved.kind).ok()
+}
+
 async fn parts(store: &BlobStore, state: &State, body: &CreateService) -> ApiResult<Parts> {
     let password = body.password.clone().unwrap_or_else(random_password);
     if password.is_empty() || password.len() > MAX_PASSWORD || password.contains(char::is_control) {
@@ -303,7 +320,8 @@ async fn parts(store: &BlobStore, state: &State, body: &CreateService) -> ApiRes
             "a password must have 1 to {MAX_PASSWORD} bytes, and no line breaks or other control characters"
         )));
     }
-    let kind = body.kind.as_deref().map(Kind::named).transpose().map_err(ApiError::invalid)?;
+    let mut kind = body.kind.as_deref().map(Kind::named).transpose().map_err(ApiError::invalid)?;
+    let saved = saved_setup(state, body);
     let mut env = BTreeMap::from([(ServiceSettings::PASSWORD.to_owned(), password)]);
     // A folder may have an adapted copy of PostgreSQL's recipe.
     if kind.is_none_or(|kind| kind.name == ServiceSettings::POSTGRES) {
@@ -314,15 +332,19 @@ async fn parts(store: &BlobStore, state: &State, body: &CreateService) -> ApiRes
             return Err(ApiError::invalid("`like` gives the kind, extensions and memory; leave these out"));
         }
         settings_of(state, original)?;
-        volumes::new_host(state, &body.name, body.host.as_ref())?;
-        return parts_like(state, original, env, body.host.clone());
+        kind = saved.and_then(|saved| kind_of_predecessor(state, original, saved));
+        if kind.is_none() {
+            volumes::new_host(state, &body.name, body.host.as_ref())?;
+            return parts_like(state, original, env, body.host.clone());
+        }
     }
+    let saved = saved.filter(|saved| kind.is_some_and(|kind| kind.name == saved.kind));
     let source = match kind {
         Some(kind) => {
             let mut additions = Additions {
                 refresh: newest_refresh(state, kind),
                 replica: replicas_of(body)?.of_volumes(),
-                packages: Vec::new(),
+                packages: saved.into_iter().flat_map(extension_packages).cloned().collect(),
             };
             additions.add_extensions(kind, &body.extensions).map_err(ApiError::invalid)?;
             Some(Recipe::of(kind).store(store, &additions).await?)
@@ -337,10 +359,11 @@ async fn parts(store: &BlobStore, state: &State, body: &CreateService) -> ApiRes
     };
     // Also without a wish, so that a cluster that can run no service says so now.
     volumes::new_host(state, &body.name, body.host.as_ref())?;
-    let scale = body.memory.map(|memory| SetScale {
+    let scale = body.memory.or(saved.map(|saved| saved.memory)).map(|memory| SetScale {
         process: "server".parse().ok(),
         count: Some(1),
         memory: Some(memory),
+        cpu: saved.map(|saved| saved.cpu),
         ..SetScale::default()
     });
     Ok(Parts { source, env, host: body.host.clone(), scale })

@@ -9,7 +9,7 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::data::services::Kind;
-use pontoon_model::{Digest, Failover, ServiceSettings};
+use pontoon_model::{Digest, Failover, ServiceSettings, ServiceSetup};
 
 use crate::blobs::BlobStore;
 use crate::rest::error::{ApiError, ApiResult};
@@ -62,6 +62,11 @@ impl Additions {
         let manifest = manifest.replacen("[volumes]\n", &format!("[volumes]\n{replica}"), 1);
         manifest.replacen("[build]\n", &format!("[build]\n{refresh}"), 1)
     }
+}
+
+/// The other packages of an adapted recipe may not exist for the built-in one.
+pub(super) fn extension_packages(setup: &ServiceSetup) -> impl Iterator<Item = &String> {
+    setup.packages.iter().filter(|name| name.starts_with("postgresql-17-"))
 }
 
 /// Whether a source, which is a tar.gz, is a recipe of this version or of an earlier one.
