@@ -313,6 +313,7 @@ mod tests {
     #[test]
     fn the_url_is_printed_only_if_there_are_web_servos() {
         let mut app = App {
+            locked: false,
             protected: false,
             members: None,
             released_at: None,

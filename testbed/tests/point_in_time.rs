@@ -259,7 +259,7 @@ fn a_bad_migration_and_a_deletion_are_undone() -> Result<()> {
     ensure!(rows(&cluster, "db-later")? == [2].into());
 
     run(&["app", "protect", "db"])?;
-    ensure!(cluster.run(&["db", "remove", "db", "--yes"])?.failed(1)?.contains("protected"));
+    ensure!(cluster.run(&["db", "remove", "db", "--yes"])?.failed(1)?.contains("locked"));
     run(&["app", "remove", "shop", "--yes"])?;
     run(&["app", "unprotect", "db"])?;
     run(&["db", "remove", "db", "--no-backup", "--yes"])?;

@@ -81,6 +81,7 @@ mod tests {
     fn app(name: &str, web: u32) -> App {
         let scale = AppScale { count: web, sites: BTreeMap::new(), memory: MemoryBytes::mib(128), cpu: CpuMillis(500) };
         App {
+            locked: false,
             protected: false,
             members: None,
             released_at: None,

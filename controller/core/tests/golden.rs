@@ -390,6 +390,7 @@ fn commands() -> Vec<Command> {
             grant: project().grants,
             revoke: ["db".into()].into(),
             copies: [].into(),
+            lock: None,
         }
         .into(),
         DestroyProject { project: name("shop"), volumes: true }.into(),

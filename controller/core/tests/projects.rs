@@ -150,6 +150,7 @@ fn grant(world: &mut World, service: &str, host: &str) -> Outcome {
         grant,
         revoke: [].into(),
         copies: [].into(),
+        lock: None,
     })
 }
 
@@ -305,7 +306,9 @@ fn a_shared_volume_is_one_folder_that_moves_with_all_services_and_outlives_them(
 fn passwords_outlive_the_volumes_that_were_set_aside_until_the_project_is_destroyed_again() {
     let mut world = world();
     let (variables, grant, revoke) = ([("KEY".into(), Some("1".into()))].into(), [].into(), [].into());
-    world.apply(ChangeProject { project: name("shop"), variables, grant, revoke, copies: [].into() }).unwrap();
+    world
+        .apply(ChangeProject { project: name("shop"), variables, grant, revoke, copies: [].into(), lock: None })
+        .unwrap();
     deploy(&mut world, &[service("a").with_volume()], "1");
     world.apply(DestroyProject { project: name("shop"), volumes: true }).unwrap();
     assert_eq!((project(&world).variables.len(), world.state.volumes().count()), (1, 0));
@@ -346,6 +349,7 @@ fn a_grant_is_for_one_service_on_one_host_until_it_is_revoked() {
             grant: [].into(),
             revoke: ["a".into()].into(),
             copies: [].into(),
+            lock: None,
         })
         .unwrap();
     world.converge();

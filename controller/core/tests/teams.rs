@@ -62,7 +62,14 @@ fn apps_follow_a_shared_variable_until_they_set_their_own() {
             .into();
         let variables = [("KEY".into(), value.map(Secret::from))].into();
         world
-            .apply(ChangeProject { project: name("team"), variables, grant: [].into(), revoke: [].into(), copies })
+            .apply(ChangeProject {
+                project: name("team"),
+                variables,
+                grant: [].into(),
+                revoke: [].into(),
+                copies,
+                lock: None,
+            })
             .unwrap();
         world.converge();
         let live = ["one", "two"].map(|app| world.state.live_release(&name(app)).unwrap());

@@ -222,7 +222,7 @@ fn nothing_deletes_a_protected_app_or_its_data() {
         RemoveVolume { app: app(), volume: "data".into() }.into(),
         PruneVolumes { app: app(), snapshots: true }.into(),
     ] {
-        refused(world.apply(command), RejectedKind::Conflict, "blog is protected");
+        refused(world.apply(command), RejectedKind::Conflict, "blog is locked");
     }
     world.apply(ProtectApp { app: app(), is_protected: false }).unwrap();
     destroy(&mut world, "blog");

@@ -187,7 +187,14 @@ fn a_move_takes_the_variables_and_links_of_a_project_along_only_when_told_to() {
     let (variables, copies) =
         ([("KEY".into(), Some("secret".into()))].into(), [(site.clone(), value()), (name("api"), value())].into());
     world
-        .apply(ChangeProject { project: name("ours"), variables, grant: [].into(), revoke: [].into(), copies })
+        .apply(ChangeProject {
+            project: name("ours"),
+            variables,
+            grant: [].into(),
+            revoke: [].into(),
+            copies,
+            lock: None,
+        })
         .unwrap();
     world.converge();
     world.apply(ChangeLinks { set: [("api".to_owned(), Link::to(name("api")))].into(), ..link() }).unwrap();
@@ -274,6 +281,39 @@ fn a_quota_counts_previews_hooks_one_offs_and_what_a_failure_restores() {
         world.apply(RunOneOff { app: name("site"), command: "sleep 9999".into() }).unwrap();
         scale(world, "worker", Some(2), None)
     });
+}
+
+#[test]
+fn a_locked_project_keeps_its_apps_and_data_also_those_that_come_later() {
+    let mut world = world();
+    world.apply(RaiseFeatureLevel { to: pontoon_core::level::RULES }).unwrap();
+    leave_data(&mut world);
+    let lock = |project: &str, is_locked| ChangeProject::lock(name(project), is_locked);
+    refused(world.apply(lock("none", true)), pontoon_core::RejectedKind::NotFound, "no project none");
+    refused(world.apply(lock("default", true)), pontoon_core::RejectedKind::Invalid, "app lock");
+    world.apply(lock("theirs", true)).unwrap();
+    for (app, project) in [("later", "theirs"), ("moved", "ours"), ("free", "ours")] {
+        create(&mut world, app, project).unwrap();
+    }
+    world.apply(moving("moved", "theirs")).unwrap();
+    world.apply(ProtectApp { app: name("later"), is_protected: false }).unwrap();
+    let locked = ["files", "later", "moved", "free"].map(|app| world.state.is_locked(&name(app)));
+    assert_eq!(locked, [true, true, true, false]);
+    let commands = [
+        Command::from(DestroyApp { name: name("later") }),
+        PruneVolumes { app: name("files"), snapshots: true }.into(),
+        RemoveVolume { app: name("files"), volume: "data".into() }.into(),
+        moving("files", "ours").into(),
+        moving("moved", "default").into(),
+        DestroyProject { project: name("theirs"), volumes: true }.into(),
+    ];
+    for command in commands.clone() {
+        refused(world.apply(command), Conflict, "`pontoon project unlock theirs`");
+    }
+    world.apply(lock("theirs", false)).unwrap();
+    for command in commands {
+        world.apply(command).unwrap();
+    }
 }
 
 #[test]

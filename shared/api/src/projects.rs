@@ -35,6 +35,9 @@ pub struct Project {
     /// What it may reach besides the internet, its links and the balancers. Null: all that its hosts reach.
     #[serde(default)]
     pub network: Option<BTreeSet<Destination>>,
+    /// Whether it, its apps and their data cannot be deleted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub locked: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -4,13 +4,13 @@ use std::io::{self, IsTerminal};
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use pontoon_api::apps::Protection;
+use pontoon_api::apps::{Lock, Protection};
 use pontoon_api::{App, CreateApp, call};
 use pontoon_model::{AppLimits, AppName, MemoryBytes};
 
 use super::label;
 use crate::args::AppArg;
-use crate::client::Client;
+use crate::client::{Client, released};
 use crate::error::Usage;
 use crate::output::{self, age, or_none, pairs, table};
 use crate::session::{Session, app_of};
@@ -45,10 +45,12 @@ pub enum Verb {
     Limit(LimitArgs),
     /// List or change an app's labels
     Label(label::LabelArgs),
-    /// Protect an app or a database, with its volumes and snapshots, from deletion
-    Protect(Which),
-    /// Allow an app or a database to be deleted again
-    Unprotect(Which),
+    /// Lock an app, with its volumes and snapshots, against deletion
+    #[command(alias = "protect")]
+    Lock(Which),
+    /// Allow an app to be deleted again
+    #[command(alias = "unprotect")]
+    Unlock(Which),
     /// Remove an app with its releases, environment and servos
     #[command(alias = "destroy")]
     Remove {
@@ -126,8 +128,8 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             }
             output::print(session.format, &client.send(call::show_limits(&name)).await?, limits)?;
         }
-        Verb::Protect(which) => protect(session, &which.name()?, true).await?,
-        Verb::Unprotect(which) => protect(session, &which.name()?, false).await?,
+        Verb::Lock(which) => lock(session, &which.name()?, true).await?,
+        Verb::Unlock(which) => lock(session, &which.name()?, false).await?,
         Verb::Remove { which, yes } => {
             let name = which.name()?;
             if !yes {
@@ -142,9 +144,22 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn protect(session: &Session, name: &AppName, protected: bool) -> anyhow::Result<()> {
-    let done = format!("{name} is {}protected from deletion", if protected { "" } else { "no longer " });
-    session.change(call::protect_app(name, &Protection { protected }), done).await
+pub(crate) async fn lock(session: &Session, name: &AppName, locked: bool) -> anyhow::Result<()> {
+    let client = &session.client;
+    let changed = match client.send(call::lock_app(name, &Lock { locked })).await {
+        Err(error) if released::lacks_endpoint(&error) => {
+            client.send(call::protect_app(name, &Protection { protected: locked })).await?
+        }
+        answer => answer?,
+    };
+    if !locked
+        && let App { locked: true, project: Some(project), .. } = client.send(call::show_app(name)).await?
+        && client.send(call::show_project(&project)).await?.locked
+    {
+        bail!("{name} has no lock of its own now, but its project is locked; run `pontoon project unlock {project}`");
+    }
+    let state = if locked { "locked against deletion" } else { "unlocked" };
+    Ok(output::print(session.format, &changed, |_| format!("{name} is {state}"))?)
 }
 
 /// A note if a new app has taken over the data of a destroyed one, which its deploy tokens can then read.
@@ -205,6 +220,9 @@ fn show(app: &App) -> String {
         ("urls", app.urls.join(", ")),
     ];
     lines.extend(app.project.iter().map(|project| ("project", project.to_string())));
+    if app.locked || app.protected {
+        lines.push(("locked", if app.protected { "yes" } else { "with its project" }.to_owned()));
+    }
     if !app.labels.is_empty() {
         lines.push(("labels", labels::words(&app.labels)));
     }
@@ -242,6 +260,7 @@ mod tests {
             ready: 2,
             waiting: vec!["0 of 2 hosts in home.attic fit: 2 lack 256M".into()],
             project: None,
+            locked: false,
             protected: false,
             members: None,
             released_at: None,

@@ -7,6 +7,7 @@ mod team;
 
 use anyhow::ensure;
 use clap::{Args, Subcommand};
+use pontoon_api::apps::Lock;
 use pontoon_api::call;
 use pontoon_api::projects::{ChangeProject, Project, ProjectChanged, ProjectService};
 use pontoon_api::query::DestroyProjectQuery;
@@ -40,6 +41,10 @@ pub enum Verb {
     Revoke(RevokeArgs),
     /// Stop a deploy; services that have gone live stay so
     Cancel(Name),
+    /// Lock a project, with all its present and future apps and data, against deletion
+    Lock(Name),
+    /// Remove the lock of a project; its apps keep their own locks
+    Unlock(Name),
     /// Remove a project with all its apps; its volumes and variables are kept by default
     #[command(alias = "destroy")]
     Remove(DestroyArgs),
@@ -129,6 +134,14 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                 format!("cancelled; `pontoon project show {project}` shows what is live")
             })?)
         }
+        Verb::Lock(Name { project }) => {
+            let done = format!("{project} is locked against deletion, with its apps and their data");
+            session.change(call::lock_project(&project, &Lock { locked: true }), done).await
+        }
+        Verb::Unlock(Name { project }) => {
+            let done = format!("{project} is unlocked; its apps keep their own locks");
+            session.change(call::lock_project(&project, &Lock { locked: false }), done).await
+        }
         Verb::Remove(args) => destroy(session, args).await,
     }
 }
@@ -168,6 +181,7 @@ fn show(project: &Project) -> String {
     facts.extend(owner.map(|owner| ("volumes", format!("see `pontoon volume show --app {owner}`"))));
     facts.extend((!project.variables.is_empty()).then(|| ("variables", project.variables.join(", "))));
     facts.extend((project.quota != pontoon_model::Quota::default()).then(|| ("quota", team::quota(project))));
+    facts.extend(project.locked.then(|| ("locked", "yes".to_owned())));
     facts.push(("reaches", network::describe(project)));
     for (service, Grant { host, privileges }) in &project.grants {
         facts.push((

@@ -23,7 +23,7 @@ use crate::{output, wait};
 const NEXT_UPDATE: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Args)]
-#[command(after_help = "To protect an app from deletion, use `pontoon app protect`.")]
+#[command(after_help = "To keep an app from being deleted, use `pontoon app lock`.")]
 pub struct ProtectArgs {
     /// App or database
     app: AppName,

@@ -23,6 +23,7 @@ use crate::args::{AppArg, WaitArg};
 use crate::confirm::YesArg;
 use crate::output::{self, or_none, table};
 use crate::session::{Session, app_of};
+use crate::verb::apps::app::lock;
 use crate::verb::apps::exec::{self, ExecArgs};
 
 #[derive(Debug, Subcommand)]
@@ -103,6 +104,10 @@ pub enum Verb {
         #[command(flatten)]
         yes: YesArg,
     },
+    /// Lock a database, with its backups, against deletion
+    Lock(NameArg),
+    /// Allow a database to be deleted again
+    Unlock(NameArg),
     /// Make a final backup, and remove the database
     #[command(alias = "destroy")]
     Remove {
@@ -182,6 +187,8 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<u8> {
             replicas::force(session, &find(session, &service.name).await?, &yes).await?
         }
         Verb::Failover { service, force: false, yes } => promote(session, &service.name, &yes).await?,
+        Verb::Lock(service) => lock(session, &find(session, &service.name).await?.name, true).await?,
+        Verb::Unlock(service) => lock(session, &find(session, &service.name).await?.name, false).await?,
         Verb::Remove { service, no_backup, yes } => destroy(session, &service.name, no_backup, &yes).await?,
     }
     Ok(0)
@@ -270,7 +277,8 @@ async fn destroy(session: &Session, name: &AppName, no_backup: bool, yes: &YesAr
     if backs_up {
         let ended = task::run(session, name, VolumeAction::Destroy).await;
         let is_in_use = !service.attached.is_empty() || service.standby.is_some();
-        let data = ended.context(if is_in_use {
+        let is_locked = ended.is_err() && session.client.send(call::show_app(name)).await.is_ok_and(|app| app.locked);
+        let data = ended.context(if is_in_use || is_locked {
             "nothing was destroyed"
         } else {
             "nothing was destroyed (--no-backup skips the backup)"

@@ -195,7 +195,7 @@ pub struct SetScale {
     pub cpu: Option<CpuMillis>,
 }
 
-/// Protects an app and its data from deletion, or ends that.
+/// Locks an app and its data against deletion, or unlocks them.
 #[wire(kind = 282, level = 6)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProtectApp {

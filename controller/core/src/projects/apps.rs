@@ -62,6 +62,9 @@ impl State {
     pub(crate) fn add_to_project(&mut self, command: &AddToProject) -> Result<(), Rejected> {
         let AddToProject { project, app: name, create, env, keep } = command;
         self.check_project_exists(project)?;
+        if !create {
+            self.check_may_move(name, project)?;
+        }
         let before = self.usage_of(project);
         if *create {
             self.create_app_in(project, name)?;

@@ -64,6 +64,16 @@ pub struct ChangeProject {
     /// The new values, sealed for each app that shares them.
     #[since(5)]
     pub copies: BTreeMap<AppName, BTreeMap<String, Secret>>,
+    /// Locks or unlocks it. Then it must exist.
+    #[since(7)]
+    pub lock: Option<bool>,
+}
+
+impl ChangeProject {
+    pub fn lock(project: ProjectName, is_locked: bool) -> Self {
+        let (variables, grant, revoke, copies) = Default::default();
+        Self { project, variables, grant, revoke, copies, lock: Some(is_locked) }
+    }
 }
 
 /// Destroys the apps of a project, and revokes its grants.

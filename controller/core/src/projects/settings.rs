@@ -51,6 +51,9 @@ impl State {
 
     pub(crate) fn change_project_settings(&mut self, command: &ChangeProject) -> Result<(), Rejected> {
         let name = &command.project;
+        if let Some(is_locked) = command.lock {
+            self.lock_project(name, is_locked)?;
+        }
         self.ensure_project(name)?;
         self.set_project_variables(name, command.variables.iter().map(|(name, value)| (name, value.as_ref())))?;
         self.share_variables(command)?;
@@ -173,6 +176,7 @@ impl State {
 
     pub(crate) fn destroy_project(&mut self, command: &DestroyProject) -> Result<(), Rejected> {
         let (name, project) = (&command.project, self.project_or_reject(&command.project)?);
+        self.check_project_unlocked(name)?;
         let others =
             self.apps_in(name).filter(|app| app.preview_of.is_none() && project.service_of(&app.name).is_none());
         let others = Vec::from_iter(others.map(|app| app.name.as_str())).join(", ");

@@ -105,6 +105,7 @@ fn take(world: &mut World, step: &Step) {
             grant: [].into(),
             revoke: ["a".into()].into(),
             copies: [].into(),
+            lock: None,
         }
         .into(),
         Step::Destroy(volumes) => DestroyProject { project, volumes }.into(),

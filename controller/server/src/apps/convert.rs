@@ -44,6 +44,7 @@ pub(crate) fn app(state: &State, app: &App, waiting: &WaitReasons) -> api::App {
         deployment: app.deployment,
         scale: scale.collect(),
         labels: app.labels.clone(),
+        locked: state.is_locked(&app.name),
         protected: app.is_protected,
         ready: u32::try_from(ready).unwrap_or(u32::MAX),
         waiting: waiting.get(&app.name).cloned().unwrap_or_default(),

@@ -2,7 +2,7 @@
 
 use axum::extract::State as Context;
 use axum::response::{IntoResponse, Response};
-use pontoon_api::apps::Protection;
+use pontoon_api::apps::{Lock, Protection};
 use pontoon_api::{App, CreateApp, SetScale};
 use pontoon_core::command;
 use pontoon_model::AppName;
@@ -62,6 +62,15 @@ pub(crate) async fn destroy(
     Path(name): Path<AppName>,
 ) -> ApiResult<impl IntoResponse> {
     cluster.change(key, command::DestroyApp { name }).await
+}
+
+pub(crate) async fn lock(
+    Context(cluster): Context<Cluster>,
+    key: Key,
+    Path(app): Path<AppName>,
+    Json(Lock { locked }): Json<Lock>,
+) -> ApiResult<impl IntoResponse> {
+    cluster.change(key, command::ProtectApp { app, is_protected: locked }).await
 }
 
 pub(crate) async fn protect(

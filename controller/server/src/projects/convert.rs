@@ -31,6 +31,7 @@ pub(super) fn project(state: &State, row: &Project, waiting: &WaitReasons, calle
     api::Project {
         name: row.name.clone(),
         services,
+        locked: row.is_locked,
         quota: row.quota,
         network: row.network.clone(),
         used: api::QuotaUse {

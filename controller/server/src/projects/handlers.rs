@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
+use pontoon_api::apps::Lock;
 use pontoon_api::projects::{ChangeProject, NamedProject, Project, ProjectChanged};
 use pontoon_api::query::DestroyProjectQuery;
 use pontoon_core::{State, check_env_value, command, level};
@@ -81,6 +82,7 @@ pub(crate) async fn change(
             variables,
             grant: body.grant.clone(),
             revoke: body.revoke.clone(),
+            lock: None,
         })
     };
     let before = cluster.newest_state().await?;
@@ -112,6 +114,18 @@ pub(crate) async fn create(
 ) -> ApiResult<Applied<Changed>> {
     api.cluster.require_level(level::PROJECTS, "a project").await?;
     api.cluster.change(key, command::CreateProject { project, copy: None }).await
+}
+
+pub(crate) async fn lock(
+    Context(cluster): Context<Cluster>,
+    caller: Caller,
+    key: Key,
+    Path(project): Path<ProjectName>,
+    Json(Lock { locked }): Json<Lock>,
+) -> ApiResult<Applied<Changed>> {
+    caller.check_role(&project, Role::Admin)?;
+    cluster.require_level(level::RULES, "the lock of a project").await?;
+    cluster.change(key, command::ChangeProject::lock(project, locked)).await
 }
 
 pub(crate) async fn set_quota(

@@ -58,6 +58,13 @@ pub struct ChangeEnv {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+pub struct Lock {
+    pub locked: bool,
+}
+
+/// The former spelling of `Lock`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub struct Protection {
     pub protected: bool,
 }
@@ -121,7 +128,10 @@ pub struct App {
     /// Set for a replicated service, which has this many servos for the one in its `scale`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub members: Option<u32>,
-    /// Whether it is protected from deletion.
+    /// Whether it cannot be deleted, because of its own lock or that of its project.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub locked: bool,
+    /// Whether it has a lock of its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub protected: bool,
 }

@@ -27,7 +27,7 @@ use crate::access::tokens::{CreateToken, CreatedToken, Token};
 use crate::accounts::{self, sign_in};
 use crate::apps::releases::{DataRollback, Deployment, Release, RollBackWithData, Rollback};
 use crate::apps::servos::{RunOneOff, Servo};
-use crate::apps::{App, ChangeEnv, ChangeLabels, CreateApp, LabelItem, Protection, SetScale, jobs, side_release};
+use crate::apps::{App, ChangeEnv, ChangeLabels, CreateApp, LabelItem, Lock, Protection, SetScale, jobs, side_release};
 use crate::builds::{Build, DownloadSource, Source, StartBuild};
 use crate::changed::{Changed, ItemChanged};
 use crate::data::{backups, replication, services, trash, volumes};
@@ -60,7 +60,10 @@ generate::endpoints! {
         /// Removes an app with all that belongs to it. Its volumes and snapshots are kept.
         DestroyApp: DELETE "/v1/apps/{app}", AdminApp,
             destroy_app(app: &AppName) => Changed;
-        /// Protects an app or a service, with its volumes and snapshots, from deletion; or ends that.
+        /// Locks an app or a service, with its volumes and snapshots, against deletion; or removes its own lock.
+        LockApp: PUT "/v1/apps/{app}/lock", AdminApp,
+            lock_app(app: &AppName), body Lock => Changed;
+        /// The former spelling of `PUT /v1/apps/{app}/lock`.
         ProtectApp: PUT "/v1/apps/{app}/protection", AdminApp,
             protect_app(app: &AppName), body Protection => Changed;
         /// Replaces all servos.
@@ -255,6 +258,9 @@ generate::endpoints! {
         /// Copies a project's members, quota, variables, apps and databases. Without `detach`, it answers once the new databases are ready.
         CloneProject: POST "/v1/projects/{project}/clone", Admin,
             clone_project(project: &ProjectName), body projects::CloneProject => projects::ClonedProject;
+        /// Locks a project, with all its present and future apps and data, against deletion; or unlocks it.
+        LockProject: PUT "/v1/projects/{project}/lock", ProjectAdmin,
+            lock_project(project: &ProjectName), body Lock => Changed;
         /// Replaces a project's quota. What already runs keeps running; apps without a memory limit restart with one.
         SetQuota: PUT "/v1/projects/{project}/quota", Admin,
             set_quota(project: &ProjectName), body pontoon_model::Quota => projects::ProjectChanged;

@@ -48,6 +48,9 @@ pub struct Project {
     /// The Raft index of its creation, or its return from the trash. Earlier events may be those of a namesake.
     #[since(7)]
     pub has_name_since: u64,
+    /// Nothing may delete it, its apps or their data.
+    #[since(7)]
+    pub is_locked: bool,
 }
 
 /// Limits of all apps and databases of a project together.
@@ -87,6 +90,7 @@ impl Project {
             preview_of: None,
             id: crate::ProjectId::default(),
             has_name_since: 0,
+            is_locked: false,
         }
     }
 

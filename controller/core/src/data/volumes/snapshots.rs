@@ -71,7 +71,7 @@ impl State {
         if task.action != VolumeAction::Destroy {
             return self.end_volume_task(app, None);
         }
-        // Somebody may have attached or protected it meanwhile. Then the task has the error, and the app stays.
+        // Somebody may have attached or locked it meanwhile. Then the task has the error, and the app stays.
         let refusal = self.check_detached(app).and(self.check_unprotected(app)).err();
         self.end_volume_task(app, refusal.map(|rejected| rejected.message));
         let _ = self.delete_app(app);

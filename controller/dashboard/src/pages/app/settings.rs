@@ -13,7 +13,7 @@ pub(super) fn routes() -> Routes {
         ("/apps/{app}/labels", post(change_labels)),
         ("/apps/{app}/limits", post(set_limits)),
         ("/apps/{app}/project", post(set_project)),
-        ("/apps/{app}/protection", post(protect)),
+        ("/apps/{app}/lock", post(lock)),
         ("/apps/{app}/destroy", post(destroy)),
     ]
 }
@@ -44,8 +44,12 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         .subject(&app)
         .fields([name_field(app.as_str())])
         .fields(backup);
-    let protection = Form::new(Endpoint::ProtectApp, format!("/apps/{app}/protection"), "Save the protection")
-        .fields([Field::switch("protected", "Refuse to delete it, its volumes and its snapshots", row.protected)]);
+    let lock = Form::new(Endpoint::LockApp, format!("/apps/{app}/lock"), "Save the lock").fields([Field::switch(
+        "locked",
+        "Refuse to delete it, its volumes and its snapshots",
+        row.protected,
+    )]);
+    let other_lock = (row.locked && !row.protected).then_some("A lock in its project already covers it.");
     let effect = format!(
         "This stops {}{}. It stays in the trash for 48 hours. Its volumes and snapshots are kept.",
         counted(row.ready, "servo"),
@@ -55,7 +59,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         (label_card(Form::new(Endpoint::ChangeLabels, format!("/apps/{app}/labels"), "Change labels"), &row.labels))
         (card("Limits").about("What its developers and its autoscaling may use in all. Empty: no limit.").show(limit))
         (card("Project").about(&format!("It belongs to {}.", super::project_of(&row))).action(project.dialog("The members of its present project lose their access.")).show(""))
-        (card("Protection").show(protection))
+        (card("Lock").show(html! { (notices(Tone::Warning, other_lock)) (lock) }))
         (card("Destroy").about("Deletes the app.").action(destroy.ask(effect)).show(""))
     }))
 }
@@ -104,9 +108,9 @@ async fn set_project(form: Submitted, Path(app): Path<AppName>) -> Answer<Respon
     crate::pages::projects::settings::restarts(&body.project, "Moved the app", &changed, &Tab::Settings.of(&app))
 }
 
-async fn protect(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    form.send(call::protect_app(&app, &pontoon_api::apps::Protection { protected: form.is_on("protected") })).await?;
-    done(Tab::Settings.of(&app), "Saved the protection")
+async fn lock(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    form.send(call::lock_app(&app, &pontoon_api::apps::Lock { locked: form.is_on("locked") })).await?;
+    done(Tab::Settings.of(&app), "Saved the lock")
 }
 
 async fn destroy(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

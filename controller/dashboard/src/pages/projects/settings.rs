@@ -1,7 +1,8 @@
-//! A project's variables and quota; cloning and destroying it.
+//! A project's variables and quota; locking, cloning and destroying it.
 
 use std::collections::BTreeSet;
 
+use pontoon_api::apps::Lock;
 use pontoon_api::projects::{ChangeProject, CloneProject, Project, ProjectChanged, ProjectNetwork};
 use pontoon_api::query::DestroyProjectQuery;
 use pontoon_model::Destination;
@@ -18,12 +19,16 @@ pub(super) fn routes() -> Routes {
         ("/projects/{project}/variables", post(change_variables)),
         ("/projects/{project}/quota", post(set_quota)),
         ("/projects/{project}/network", post(set_network)),
+        ("/projects/{project}/lock", post(lock)),
         ("/projects/{project}/clone", post(clone)),
         ("/projects/{project}/destroy", post(destroy)),
     ]
 }
 
-pub(super) async fn draw(api: &Api, Project { name, quota, used, services, network, .. }: &Project) -> Answer<Markup> {
+pub(super) async fn draw(
+    api: &Api,
+    Project { name, quota, used, services, network, locked, .. }: &Project,
+) -> Answer<Markup> {
     if *name == ProjectName::of_other_apps() {
         return Ok(html! {});
     }
@@ -44,6 +49,11 @@ pub(super) async fn draw(api: &Api, Project { name, quota, used, services, netwo
             @if let Some(most) = quota.disk { (fact("Disk space", html! { (or_dash(used.disk.map(MemoryBytes))) " of " (most) })) }
         }
     };
+    let lock = action(Endpoint::LockProject, name, "lock", "Save the lock").fields([Field::switch(
+        "locked",
+        "Refuse to delete it, its apps and their data",
+        *locked,
+    )]);
     let copy = action(Endpoint::CloneProject, name, "clone", "Clone").subject(name);
     let copy = copy.fields([
         Field::text("name", "Name of the copy").required(),
@@ -69,6 +79,7 @@ pub(super) async fn draw(api: &Api, Project { name, quota, used, services, netwo
             (card("Quota").action(limits.dialog("Empty: no limit. It does not stop what already runs, but apps without a memory limit restart with one.")).show(usage))
         }
         (network_card(name, network.as_ref()))
+        (card("Lock").show(lock))
         (card("Clone or destroy").action(copy.dialog("Copies its members, variables, apps and databases, as for staging.")).action(destroy).show(""))
     })
 }
@@ -144,6 +155,11 @@ async fn change_variables(form: Submitted, Path(project): Path<ProjectName>) -> 
         (notices(Tone::Warning, changed.overridden.iter().map(|(app, names)| format!("{app} keeps its own value of {}.", joined(names)))))
     };
     Ok(Page::new(Section::Projects, &project).result("The variables are saved", content, &page_of(&project)))
+}
+
+async fn lock(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Done> {
+    form.send(call::lock_project(&project, &Lock { locked: form.is_on("locked") })).await?;
+    done(page_of(&project), "Saved the lock")
 }
 
 async fn set_quota(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Response> {

@@ -89,6 +89,7 @@ fn body(endpoint: Endpoint) -> Option<Value> {
         Endpoint::CreateApp | Endpoint::CreateService => json!({"name": "new", "project": "team"}),
         Endpoint::DeployTemplate => json!({"source": "none", "template": "none"}),
         Endpoint::SetMember => json!({"role": "viewer"}),
+        Endpoint::LockProject => json!({"locked": false}),
         Endpoint::EnterCode | Endpoint::DisableTotp => json!({"code": "1"}),
         Endpoint::EnableTotp => json!({"secret": "A", "code": "1"}),
         Endpoint::ChangePassword => json!({"current": "wrong", "new": "short"}),
