@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pontoon_model::Route;
+use pontoon_model::NoServo;
 use tokio::time::Instant;
 
 use crate::table::Picked;
@@ -19,11 +19,11 @@ impl Patience {
     /// Until when to wait after `found`, if the app allows `hold`. In the past if waiting is of no use.
     pub(crate) fn until(&mut self, found: &Picked, hold: Duration) -> Instant {
         let (since, longest) = match found {
-            Picked::Empty(reason) if reason == Route::REPLACED || reason == Route::SLEEPING => {
+            Picked::Empty(cause @ (NoServo::Replaced | NoServo::Sleeping), _) => {
                 self.waits_since = None;
-                (&mut self.held_since, Route::hold_for(reason, hold))
+                (&mut self.held_since, cause.hold_for(hold))
             }
-            Picked::Empty(reason) => (&mut self.waits_since, Route::hold_for(reason, hold)),
+            Picked::Empty(cause, _) => (&mut self.waits_since, cause.hold_for(hold)),
             _ => (&mut self.waits_since, hold),
         };
         *since.get_or_insert_with(Instant::now) + longest

@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use pontoon_model::{EdgeEntry, EdgeKey, EdgeTable, RouteServo, RouteVersion, ServoId, SiteName, Zone};
+use pontoon_model::{EdgeEntry, EdgeKey, EdgeTable, NoServo, RouteServo, RouteVersion, ServoId, SiteName, Zone};
 use pontoon_proto::{BalancerAck, EdgeDelta};
 use tokio::sync::{Notify, watch};
 
@@ -72,7 +72,7 @@ pub enum Picked {
     /// Counts the request as in flight until it is dropped.
     Servo(InFlight),
     /// The route has no servo, for this reason.
-    Empty(String),
+    Empty(NoServo, String),
     /// All servos were tried.
     Exhausted,
     /// The remaining servos have reached their request limit.

@@ -119,7 +119,7 @@ fn pick_of(route: &Route, split: Option<&(Arc<Split>, Arc<Route>)>, filter: &Ser
         let servo = match choice {
             Choice::Servo(servo) => servo,
             Choice::Full => return Some(Picked::Full),
-            Choice::Exhausted if is_empty() => return Some(Picked::Empty(target.reason.to_string())),
+            Choice::Exhausted if is_empty() => return Some(Picked::Empty(target.cause, target.reason.to_string())),
             Choice::Exhausted => return Some(Picked::Exhausted),
         };
         match Servo::admit(servo, filter.max_requests) {

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use pontoon_model::NoServo;
+
 use super::servo::Servo;
 
 /// The servos of a route at one version.
@@ -9,6 +11,7 @@ use super::servo::Servo;
 pub struct Target {
     /// Why there is no servo; empty if there are some.
     pub reason: Box<str>,
+    pub(super) cause: NoServo,
     /// Ordered by tier: this site's servos, other sites', suspect ones of this site, suspect ones of other sites.
     pub(super) servos: Box<[Arc<Servo>]>,
     /// Index in `servos` at which each tier ends.
@@ -29,7 +32,7 @@ impl Target {
             *end = servos.partition_point(|(of, _)| *of <= tier) as u32;
         }
         let servos = servos.into_iter().map(|(_, servo)| servo).collect();
-        Self { reason: reason.into(), servos, tier_ends }
+        Self { reason: reason.into(), cause: NoServo::from_reason(reason), servos, tier_ends }
     }
 
     pub(super) fn tier(local: bool, suspect: bool) -> usize {

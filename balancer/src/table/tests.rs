@@ -156,9 +156,8 @@ fn a_servo_that_comes_back_starts_anew_while_the_old_one_drains() {
     let table = table(&[("a", &[1])]);
     let request = pick(&table, "a");
     table.apply_delta(&delta(1, 2, &[("a", &[])], &[])).unwrap();
-    assert!(
-        matches!(table.pick(&mut table.route("a").unwrap(), &any()), Picked::Empty(reason) if reason.contains("starting"))
-    );
+    let picked = table.pick(&mut table.route("a").unwrap(), &any());
+    assert!(matches!(picked, Picked::Empty(_, reason) if reason.contains("starting")));
     table.apply_delta(&delta(2, 3, &[("a", &[1])], &[])).unwrap();
     assert_eq!(pick(&table, "a").servo().in_flight(), 1);
     assert_eq!(table.progress(), ack(3, 1));

@@ -1,7 +1,7 @@
 //! What released controllers say only in words. Their wording cannot change any more, so it is safe to match; anything
 //! newer has a code or a field.
 
-use pontoon_api::{Deployment, ErrorCode};
+use pontoon_api::{Deployment, ErrorCode, WITHOUT_TERMINALS};
 
 use super::ClientError;
 
@@ -13,6 +13,11 @@ pub(crate) fn lacks_endpoint(error: &ClientError) -> bool {
 /// Whether the controller knows the path, but only with other methods.
 pub(crate) fn lacks_method(error: &ClientError) -> bool {
     matches!(error, ClientError::Refused { code: ErrorCode::Invalid, message } if message.contains(" does not support GET"))
+}
+
+/// Whether a controller or host cannot run terminal sessions.
+pub(crate) fn lacks_terminals(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused { message, .. } if message.contains(WITHOUT_TERMINALS))
 }
 
 /// Whether the controller has refused a body because it does not know `field`.

@@ -8,6 +8,7 @@ use pontoon_model::{
     AppName, DatabaseVariables, HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime,
 };
 
+use super::evidence::Evidence;
 use super::inspect::Inspection;
 use super::languages::{self, Rules};
 use super::platforms::{self, Import};
@@ -68,25 +69,21 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
                 "{file} is not read, {why}; `pontoon import --dry-run --from {file}` shows its settings"
             ))
         };
-        return with_manifest(files, history, own, platforms::found(files).into_iter().map(note).collect());
+        return with_manifest(files, history, own, None, platforms::found(files).into_iter().map(note).collect());
     };
     let read = read.join(" and ");
-    let mut detected = with_manifest(files, history, Manifest { name: own.name, ..manifest }, notes).map_err(|error| {
+    with_manifest(files, history, Manifest { name: own.name, ..manifest }, Some(&read), notes).map_err(|error| {
         SourceError::Bad(format!(
             "{error}. The settings come from {read}; to change them, write them to a pontoon.toml with `pontoon import`"
         ))
-    })?;
-    let mut reasons: Vec<_> = detected.because.split(", ").filter(|reason| !reason.ends_with("pontoon.toml")).collect();
-    reasons.push(&read);
-    detected.because = reasons.join(", ");
-    Ok(detected)
+    })
 }
 
 /// The processes of a source.
 struct Processes {
     commands: procfile::Commands,
     /// The files that they come from.
-    because: String,
+    because: Vec<Evidence>,
     /// Of the detected `web`, as in [`languages::Web`].
     is_site: bool,
     build: Vec<(&'static str, String)>,
@@ -96,6 +93,7 @@ fn with_manifest(
     files: &Inspection,
     history: &History,
     manifest: Manifest,
+    imported: Option<&str>,
     mut notes: Vec<Note>,
 ) -> Result<Detected, SourceError> {
     let last = history.runtime.as_ref();
@@ -147,9 +145,8 @@ fn with_manifest(
         build.into_iter().chain(steps.variables).map(|(name, value)| (name.to_owned(), value)).collect();
 
     let mut because = vec![language_from];
-    because.extend(wanted.filter(|_| manifest.build.runtime.is_none()).map(|wanted| wanted.from.to_owned()));
-    because.extend([commands_from].into_iter().filter(|from| !from.is_empty()));
-    because.dedup();
+    because.extend(wanted.filter(|_| manifest.build.runtime.is_none()).map(|wanted| wanted.from.into()));
+    because.extend(commands_from);
     let folder = match builder.name() {
         "dockerfile" => own_image::working_folder(files, &manifest),
         _ => Some("/app".to_owned()),
@@ -168,7 +165,7 @@ fn with_manifest(
         processes: commands.into_iter().map(|(name, command)| (name, Process { command })).collect(),
         health: manifest.health_check(),
         settings,
-        because: because.join(", "),
+        because: Evidence::describe(because, imported),
         notes,
         manifest,
     })
@@ -190,20 +187,22 @@ fn processes(
     files: &Inspection,
     history: &History,
     manifest: &Manifest,
-    (rules, language_from): (&Rules, &str),
+    (rules, language_from): (&Rules, &Evidence),
     mut commands: procfile::Commands,
 ) -> Result<Processes, SourceError> {
-    let from = if manifest.processes.is_empty() { "Procfile" } else { "[processes] of pontoon.toml" };
+    let from = if manifest.processes.is_empty() { "Procfile".into() } else { Evidence::Setting("[processes]") };
     commands.extend(manifest.processes.clone());
-    let (mut because, mut is_site, mut build) = (from.to_owned(), false, Vec::new());
+    let (mut because, mut is_site, mut build) = (vec![from], false, Vec::new());
     // An image has a command of its own, which others may replace.
     if commands.is_empty() || Runtime::new(rules.language, &[]).is_image() {
         let web = (rules.web)(files, manifest)?;
         commands.entry(manifest.build.process.clone().unwrap_or_else(ProcessName::web)).or_insert(web.command);
-        (because, is_site, build) = (web.because, web.is_site, web.build);
+        (because, is_site, build) = (vec![web.because], web.is_site, web.build);
     } else if let Some(web) = web::to_add(rules, files, manifest, &commands, history) {
         commands.insert(ProcessName::web(), web.command);
-        because = if web.because == language_from { from.to_owned() } else { format!("{}, {from}", web.because) };
+        if web.because != *language_from {
+            because.insert(0, web.because);
+        }
         (is_site, build) = (web.is_site, web.build);
     }
     if let Some(command) = &manifest.deploy.release {

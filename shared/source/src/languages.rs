@@ -4,6 +4,7 @@ use pontoon_api::builds::runtimes::Known;
 use pontoon_api::manifest::Manifest;
 use pontoon_model::{ProcessName, Runtime};
 
+use super::evidence::Evidence;
 use super::inspect::Inspection;
 use super::procfile::Commands;
 use super::versions::Wanted;
@@ -28,7 +29,7 @@ pub(super) struct Rules {
 pub(super) struct Web {
     pub command: String,
     /// What it was derived from.
-    pub because: String,
+    pub because: Evidence,
     /// Whether the app is only built with its language, and then served as files.
     pub is_site: bool,
     /// Variables for the build, which begin with `PONTOON_`.
@@ -72,20 +73,20 @@ pub(super) fn detect(
     manifest: &Manifest,
     procfile: &Commands,
     last: Option<&Runtime>,
-) -> Result<(&'static Rules, String), SourceError> {
+) -> Result<(&'static Rules, Evidence), SourceError> {
     let has_procfile = !procfile.is_empty();
     if let Some(chosen) = manifest.build.runtime {
         let mut all = ALL.into_iter().chain([&own_image::DOCKERFILE, &own_image::SAVED, &BUILDPACKS]);
         let rules = all.find(|rules| rules.language == chosen.language()).unwrap_or(&PROCFILE);
-        return Ok((rules, "[build] runtime of pontoon.toml".into()));
+        return Ok((rules, Evidence::Setting("[build] runtime")));
     }
     if manifest.build.dockerfile.is_some() {
-        return Ok((&own_image::DOCKERFILE, "[build] dockerfile of pontoon.toml".into()));
+        return Ok((&own_image::DOCKERFILE, Evidence::Setting("[build] dockerfile")));
     }
     if let Some(root) = &manifest.site.root {
         let has_command = manifest.build.command.is_some() && files.has_file("package.json");
         let is_built = has_command || !files.has_folder(site::normalized(root)) && node::has_build(files);
-        return Ok((if is_built { &node::RULES } else { &site::RULES }, "[static] root of pontoon.toml".into()));
+        return Ok((if is_built { &node::RULES } else { &site::RULES }, Evidence::Setting("[static] root")));
     }
     if own_image::is_saved(files) {
         return Ok((&own_image::SAVED, "manifest.json".into()));
@@ -99,11 +100,11 @@ pub(super) fn detect(
     let with_manifest = found_by(|rules| rules.manifests);
     let found = [with_manifest.clone(), found_by(|rules| rules.files)].concat();
     let processes_from = match (has_procfile, manifest.processes.is_empty()) {
-        (true, _) => Some("Procfile"),
-        (false, false) => Some("[processes] of pontoon.toml"),
+        (true, _) => Some("Procfile".into()),
+        (false, false) => Some(Evidence::Setting("[processes]")),
         (false, true) => None,
     };
-    if let Some(kept) = as_before(files, &found, processes_from, last) {
+    if let Some(kept) = as_before(files, &found, processes_from.clone(), last) {
         return Ok(kept);
     }
     if files.has_file(".buildpacks") {
@@ -114,7 +115,7 @@ pub(super) fn detect(
             let language = rules.language;
             format!(" (to build it as a {language} app instead, write runtime = \"{language}\" under [build] in pontoon.toml)")
         });
-        return Ok((&own_image::DOCKERFILE, format!("{dockerfile}{}", or_else.unwrap_or_default())));
+        return Ok((&own_image::DOCKERFILE, format!("{dockerfile}{}", or_else.unwrap_or_default()).into()));
     }
     let web = manifest.processes.get(&ProcessName::web()).or(procfile.get(&ProcessName::web()));
     let program = web.and_then(|command| command.split_whitespace().find(|word| !word.contains('=')));
@@ -137,7 +138,7 @@ pub(super) fn detect(
         ([(rules, file)], _) | ([], Some((rules, file))) => Ok((rules, (*file).into())),
         ([], None) => match (found.first(), processes_from) {
             (Some((rules, file)), _) => Ok((rules, (*file).into())),
-            (None, Some(from)) => Ok((&PROCFILE, from.into())),
+            (None, Some(from)) => Ok((&PROCFILE, from)),
             (None, None) => Err(unknown(files)),
         },
     }
@@ -148,18 +149,20 @@ pub(super) fn detect(
 fn as_before(
     files: &Inspection,
     found: &[(&'static Rules, &str)],
-    processes_from: Option<&str>,
+    processes_from: Option<Evidence>,
     last: Option<&Runtime>,
-) -> Option<(&'static Rules, String)> {
+) -> Option<(&'static Rules, Evidence)> {
     let last = last?.name().split('-').next()?;
-    let because = |file: &str| match files.dockerfile() {
+    let because = |file: Evidence| match files.dockerfile() {
         Some(dockerfile) => format!(
-            "{file} as before (to build {dockerfile} instead, write runtime = \"dockerfile\" under [build] in pontoon.toml)"
-        ),
-        None => file.to_owned(),
+            "{file} as before (to build {dockerfile} instead, write runtime = \"dockerfile\" under [build] in \
+             pontoon.toml)"
+        )
+        .into(),
+        None => file,
     };
     if let Some((rules, file)) = found.iter().find(|(rules, _)| rules.language == last) {
-        return Some((rules, because(file)));
+        return Some((rules, because((*file).into())));
     }
     // Its program may be in the source already.
     let may_be_ready_made = found.iter().all(|(rules, _)| ["go", "rust"].contains(&rules.language));

@@ -10,6 +10,7 @@ pub mod compose;
 mod database;
 mod detect;
 pub mod dotenv;
+mod evidence;
 mod go;
 pub mod ignore_rules;
 mod inspect;

@@ -60,7 +60,7 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
 
     let server = |command: &str, because: String| Web {
         command: command.to_owned(),
-        because,
+        because: because.into(),
         is_site: false,
         build: build.clone(),
     };
@@ -71,7 +71,7 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
         // The build finds the folder by itself if none is named, and makes it the top one.
         let kept = ("PONTOON_SITE", if root.is_empty() { "." } else { root }.to_owned());
         let build = build.iter().cloned().chain([kept]).collect();
-        Web { command: site::command(root, fallback), because, is_site: true, build }
+        Web { command: site::command(root, fallback), because: because.into(), is_site: true, build }
     };
     let from = |framework: &Framework| format!("{} of package.json", framework.package);
 

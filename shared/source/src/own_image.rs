@@ -94,7 +94,7 @@ fn of_saved(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
 }
 
 fn own_command(build: Vec<(&'static str, String)>) -> Web {
-    Web { command: String::new(), because: String::new(), is_site: false, build }
+    Web { command: String::new(), because: "".into(), is_site: false, build }
 }
 
 /// Whether the source is an archive of an image. Only Docker's manifest.json is a list; sites have one for browsers.

@@ -74,7 +74,12 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
             ROOTS[..ROOTS.len() - 1].join(", ")
         ))
     })?;
-    Ok(Web { command: format!("/pontoon/serve-php {root}"), because, is_site: false, build: Vec::new() })
+    Ok(Web {
+        command: format!("/pontoon/serve-php {root}"),
+        because: because.into(),
+        is_site: false,
+        build: Vec::new(),
+    })
 }
 
 /// The Debian packages of the extensions that the app, or a package in its lock file, requires.

@@ -17,7 +17,7 @@ pub(super) fn choose(programs: &[String], package: Option<&str>, manifest: &Mani
     match (chosen, likeliest.or(programs.first())) {
         (Some(name), _) => Ok(Web {
             command: format!("bin/{name}"),
-            because: format!("program {name}"),
+            because: format!("program {name}").into(),
             is_site: false,
             build: Vec::new(),
         }),

@@ -84,7 +84,7 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     let has = |package: &str| packages.contains(package);
     let started = |command: String, because: String, server: Option<&'static str>| Web {
         command,
-        because,
+        because: because.into(),
         is_site: false,
         build: server.map(|server| ("PONTOON_SERVER", server.to_owned())).into_iter().collect(),
     };

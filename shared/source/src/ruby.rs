@@ -68,7 +68,7 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
             )
         })?;
         let because = format!("config.ru, {server}");
-        return Ok(Web { command: command.into(), because, is_site: false, build: Vec::new() });
+        return Ok(Web { command: command.into(), because: because.into(), is_site: false, build: Vec::new() });
     }
     if files.has_file("_config.yml") && ["jekyll", "github-pages"].iter().any(|gem| gems.contains(gem)) {
         return Ok(Web {

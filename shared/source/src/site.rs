@@ -3,6 +3,7 @@
 use pontoon_api::manifest::{Manifest, StaticSection};
 
 use super::SourceError;
+use super::evidence::Evidence;
 use super::inspect::Inspection;
 use super::languages::{Rules, Web};
 
@@ -22,7 +23,7 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
     let fallback = manifest.site.fallback.as_deref().or(given.fallback.as_deref());
     // The command may write the folder and its pages.
     let is_built = manifest.build.command.is_some();
-    let serve = |root: &str, because: &str| {
+    let serve = |root: &str, because: Evidence| {
         if let Some(page) =
             fallback.filter(|page| !is_built && !files.has_file(format!("{root}/{page}").trim_start_matches('/')))
         {
@@ -31,10 +32,10 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
                 "pontoon.toml: [static] fallback is {page:?}, but there is no such file in {folder}"
             )));
         }
-        Ok(Web { command: command(root, fallback), because: because.into(), is_site: false, build: Vec::new() })
+        Ok(Web { command: command(root, fallback), because, is_site: false, build: Vec::new() })
     };
-    let root = manifest.site.root.as_deref().map(|root| (root, "[static] root of pontoon.toml"));
-    if let Some((root, from)) = root.or_else(|| Some((given.root.as_deref()?, STATICFILE))) {
+    let root = manifest.site.root.as_deref().map(|root| (root, Evidence::Setting("[static] root")));
+    if let Some((root, from)) = root.or_else(|| Some((given.root.as_deref()?, STATICFILE.into()))) {
         let root = normalized(root);
         if !is_built && !files.has_folder(root) {
             return Err(SourceError::Bad(format!(
@@ -45,7 +46,7 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
     }
     for (root, index) in [("", "index.html"), ("public", "public/index.html")] {
         if files.has_file(index) {
-            return serve(root, index);
+            return serve(root, index.into());
         }
     }
     Err(SourceError::Bad(

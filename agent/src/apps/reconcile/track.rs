@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pontoon_model::{Exit, ServoId, ServoReport, ServoSpec, ServoStatus, Timestamp};
+use pontoon_model::{Exit, OutOfMemory, ServoId, ServoReport, ServoSpec, ServoStatus, Timestamp};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::apps::diff::{Container, RESTART_FORGIVEN, State, restart_wait};
@@ -136,12 +136,9 @@ pub(super) fn exit(state: FoundState, ran: Option<Duration>, spec: Option<&Servo
     let after = ran.map_or_else(String::new, |ran| format!(" after {:.1} s", ran.as_secs_f64()));
     let reason = match code {
         _ if out_of_memory && spec.is_some_and(|spec| spec.container.has_no_memory_limit) => {
-            format!("was killed{after}, because its host ran out of memory")
+            OutOfMemory::Host.to_reason(None, &after)
         }
-        _ if out_of_memory => {
-            let limit = spec.map_or_else(String::new, |spec| format!(" of {}", spec.size.memory));
-            format!("used more than its memory limit{limit} and was killed{after}")
-        }
+        _ if out_of_memory => OutOfMemory::Limit.to_reason(spec.map(|spec| spec.size.memory), &after),
         None => "exited while the agent was not running, or was never started".into(),
         Some(code @ 129..=192) => format!("killed by signal {}{after}", code - 128),
         Some(127) => format!("exited with code 127{after}: its command was not found"),

@@ -261,11 +261,12 @@ impl Reconciler {
             track.report.status = ServoStatus::exited(exit);
             return;
         }
+        let is_out_of_memory = matches!(state, FoundState::Ended { out_of_memory: true, .. });
         let mut exit = track::exit(state, ran, spec.as_ref());
         // The code of a one-off or of a completed job is its result.
         let is_restarted = completion.is_some() && !track.has_completed;
         let was_unobserved = ran.is_none();
-        if is_restarted && (track.is_interrupted || was_unobserved) && !exit.is_out_of_memory() {
+        if is_restarted && (track.is_interrupted || was_unobserved) && !is_out_of_memory {
             exit.code = Exit::INTERRUPTED;
             if track.is_interrupted {
                 exit.reason = format!("was stopped by Docker ({})", exit.reason);

@@ -42,7 +42,7 @@ pub(super) async fn servo(
         };
         let until = patience.until(&found, hold);
         let why = match found {
-            Picked::Empty(reason) => reason,
+            Picked::Empty(_, reason) => reason,
             Picked::Gone => return Err("the port was removed".to_owned()),
             _ => format!("none of {} servos accepts connections and keeps them open", tried.len()),
         };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_kit::Backoff;
-use pontoon_model::{Route as RouteModel, ServoId, SiteName};
+use pontoon_model::{NoServo, ServoId, SiteName};
 use tokio::time::{self, Instant};
 
 use crate::health;
@@ -178,7 +178,7 @@ impl Attempts {
                     Ok(next) => return Ok(next),
                     Err(found) => found,
                 };
-                if matches!(&found, Picked::Empty(reason) if reason == RouteModel::SLEEPING) {
+                if matches!(&found, Picked::Empty(NoServo::Sleeping, _)) {
                     context.worker.table.wanted().ask(&route.app.name);
                 }
                 let until = self.patience.until(&found, hold);
@@ -352,7 +352,7 @@ impl Attempts {
                 excluded == 0 || excluded < tried
             }
             Picked::Full => true,
-            Picked::Empty(reason) => !RouteModel::hold_for(reason, Duration::MAX).is_zero(),
+            Picked::Empty(cause, _) => *cause != NoServo::Lasting,
             Picked::Servo(_) | Picked::Gone => false,
         }
     }
@@ -378,7 +378,7 @@ impl Attempts {
         let host = context.host.to_owned();
         match found {
             Picked::Servo(_) | Picked::Gone => Page::UnknownHost(host),
-            Picked::Empty(reason) => Page::NoServo { host, reason },
+            Picked::Empty(_, reason) => Page::NoServo { host, reason },
             Picked::Full => Page::Crowded { host },
             Picked::Exhausted if self.killed > 0 => self.failure_page(context),
             Picked::Exhausted => Page::Unreachable { host, tried: self.tried.len() + self.tried_sites.len() },

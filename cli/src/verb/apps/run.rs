@@ -6,7 +6,7 @@ use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
 use pontoon_api::query::OutputQuery;
 use pontoon_api::states::ServoState;
-use pontoon_api::{LogLine, RunOneOff, Servo, WITHOUT_TERMINALS, call};
+use pontoon_api::{LogLine, RunOneOff, Servo, call};
 use pontoon_model::{AppName, ServoId};
 
 use super::terminal::{self, Entry, Streams};
@@ -148,7 +148,7 @@ async fn in_session(
 
 /// Whether the cluster, or the host that was chosen, has no terminal sessions.
 fn lacks_terminals(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(ClientError::Refused { message, .. }) if message.contains(WITHOUT_TERMINALS))
+    error.downcast_ref::<ClientError>().is_some_and(released::lacks_terminals)
 }
 
 /// Waits until the servo of a session runs, or has ended early.

@@ -5,6 +5,7 @@ pub mod container;
 pub mod deployment;
 pub mod job;
 pub mod maintenance;
+pub mod out_of_memory;
 pub mod release;
 pub mod servo;
 pub mod settings;

@@ -160,10 +160,9 @@ impl Exit {
         matches!(self.code, Self::NOT_STARTED | Self::INTERRUPTED)
     }
 
-    /// Whether the kernel has killed it for lack of memory. Agents of all releases say so only in `reason`.
+    /// Whether the kernel has killed it for lack of memory.
     pub fn is_out_of_memory(&self) -> bool {
-        self.reason.starts_with("used more than its memory limit")
-            || self.reason.ends_with("its host ran out of memory")
+        crate::OutOfMemory::from_reason(&self.reason).is_some()
     }
 }
 

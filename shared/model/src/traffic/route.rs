@@ -43,21 +43,42 @@ impl Route {
     /// servo.
     pub const SLEEPING: &str = "it sleeps until somebody needs it";
 
-    /// How long a request may wait for a servo if there is none for `reason`. `hold` is the setting of the app.
-    pub fn hold_for(reason: &str, hold: Duration) -> Duration {
-        match reason {
-            Self::NOT_READY => hold,
-            Self::REPLACED | Self::SLEEPING if !hold.is_zero() => {
-                hold.max(Duration::from_millis((*Traffic::HOLD_MS.end()).into()))
-            }
-            _ => Duration::ZERO,
-        }
-    }
-
     /// Takes the place of the host name in the route of a process type with a TCP port. No HTTP request can ask for it, because
     /// a host name contains no `:`.
     pub fn name_of_process(app: &AppName, process: &ProcessName) -> String {
         format!("{process}:{app}")
+    }
+}
+
+/// Why a route has no servo. The released format has only [`Route::reason`], which a balancer parses when it loads it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NoServo {
+    NotReady,
+    Replaced,
+    Sleeping,
+    /// Waiting is of no use.
+    Lasting,
+}
+
+impl NoServo {
+    pub fn from_reason(reason: &str) -> Self {
+        match reason {
+            Route::NOT_READY => Self::NotReady,
+            Route::REPLACED => Self::Replaced,
+            Route::SLEEPING => Self::Sleeping,
+            _ => Self::Lasting,
+        }
+    }
+
+    /// How long a request may wait for a servo. `hold` is the setting of the app.
+    pub fn hold_for(self, hold: Duration) -> Duration {
+        match self {
+            Self::NotReady => hold,
+            Self::Replaced | Self::Sleeping if !hold.is_zero() => {
+                hold.max(Duration::from_millis((*Traffic::HOLD_MS.end()).into()))
+            }
+            _ => Duration::ZERO,
+        }
     }
 }
 

@@ -42,7 +42,7 @@ const CODE: [&str; 5] = [".py", ".rb", ".exs", ".js", ".ts"];
 
 pub(super) fn notes(files: &Inspection, manifest: &Manifest) -> Vec<Note> {
     let code = || files.texts().filter(|(path, _)| CODE.iter().any(|ending| path.ends_with(ending)));
-    let mut notes = Vec::new();
+    let (mut notes, mut noted_files) = (Vec::new(), Vec::new());
     for (variable, platform, advice) in VARIABLES {
         let spellings = [
             format!("\"{variable}\""),
@@ -52,6 +52,7 @@ pub(super) fn notes(files: &Inspection, manifest: &Manifest) -> Vec<Note> {
         ];
         let found = code().find(|(_, text)| spellings.iter().any(|spelling| text.contains(spelling)));
         if let Some((path, _)) = found.filter(|_| !manifest.env.contains_key(variable)) {
+            noted_files.push(path);
             notes.push(Note::warning(format!("{path} looks for {platform}'s variable {variable}, and {advice}")));
         }
     }
@@ -63,9 +64,7 @@ pub(super) fn notes(files: &Inspection, manifest: &Manifest) -> Vec<Note> {
             ))
         }));
     }
-    for (path, text) in
-        code().filter(|(path, _)| notes.iter().all(|note| !note.to_string().contains(path))).collect::<Vec<_>>()
-    {
+    for (path, text) in code().filter(|(path, _)| !noted_files.contains(path)) {
         let mut lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
         let allowing = |line: &str| {
             ["ALLOWED_HOSTS", "TRUSTED_ORIGINS", "config.hosts", "check_origin"].iter().any(|key| line.contains(key))
