@@ -1,30 +1,37 @@
 //! Dumps of a group's PostgreSQL and MariaDB. Their images are made from Debian's packages, and take the variables of the official ones.
 
-use anyhow::{Result, ensure};
+use std::fs::{self, File};
+use std::io::Read;
+use std::process::Stdio;
+
+use anyhow::{Context, Result, ensure};
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::docker::docker;
 use pontoon_testbed::{Cluster, Options, app, skip, until};
 
-const IMAGE: &str = "pontoon-test/databases:1";
+const IMAGE: &str = "pontoon-test/databases:2";
 const DOCKERFILE: &str = "FROM pontoon/run-base-13:1
 USER root
-RUN /pontoon/add-packages postgresql-17 mariadb-server && rm -rf /var/lib/mysql/*
+RUN /pontoon/add-packages postgresql-17 postgresql-17-cron mariadb-server && rm -rf /var/lib/mysql/*
 RUN install -d -o mysql /run/mysqld
 ENV PATH=/usr/lib/postgresql/17/bin:$PATH
 ";
 const COMPOSE: &str = r#"
 services:
   pg:
-    image: pontoon-test/databases:1
+    image: pontoon-test/databases:2
     user: postgres
     environment: { POSTGRES_USER: Wiki Admin, POSTGRES_PASSWORD: "se'cret", PGDATA: /var/lib/postgresql/data }
     command:
       - bash
       - -c
-      - initdb -U "$$POSTGRES_USER" --auth scram-sha-256 --pwfile <(echo "$$POSTGRES_PASSWORD"); exec postgres
+      - |
+        initdb -U "$$POSTGRES_USER" --auth scram-sha-256 --pwfile <(echo "$$POSTGRES_PASSWORD")
+        echo 'cron.database_name = wiki' >>$$PGDATA/postgresql.conf
+        exec postgres -c shared_preload_libraries=pg_cron
     volumes: ["pg:/var/lib/postgresql"]
   maria:
-    image: pontoon-test/databases:1
+    image: pontoon-test/databases:2
     user: mysql
     environment: { MARIADB_RANDOM_ROOT_PASSWORD: "1", MYSQL_USER: wiki, MYSQL_PASSWORD: secret }
     command:
@@ -33,7 +40,8 @@ services:
       - |
         mariadb-install-db --skip-test-db
         printf '%s\n' 'CREATE DATABASE IF NOT EXISTS wiki;' 'GRANT ALL ON wiki.* TO wiki IDENTIFIED BY "secret";' >/tmp/init.sql
-        exec mariadbd --init-file=/tmp/init.sql
+        printf '%s\n' '[mariadbd]' 'innodb_strict_mode = off' >/tmp/more.cnf
+        exec mariadbd --defaults-extra-file=/tmp/more.cnf --init-file=/tmp/init.sql --plugin-load-add=ha_archive
     volumes: ["maria:/var/lib/mysql"]
   other:
     image: pontoon/run-base-13:1
@@ -68,6 +76,9 @@ fn the_databases_of_a_group_get_dumps_that_are_tested_and_can_be_loaded() -> Res
         "CREATE ROLE reader; CREATE TABLE pages AS SELECT n, 'Zoë' AS text FROM generate_series(1, 50000) n",
     )?;
     mariadb("CREATE TABLE pages ENGINE=Aria AS SELECT seq, 'Zoë' AS text FROM seq_1_to_50000")?;
+    // These need the settings of their servers.
+    postgres("wiki", "CREATE EXTENSION pg_cron")?;
+    mariadb("CREATE TABLE loose (n int) ROW_FORMAT=FIXED; CREATE TABLE old (n int) ENGINE=ARCHIVE")?;
 
     let snapshot = || cluster.run(&["volume", "snapshot", "--app", "wiki-pg"])?.ok();
     let taken = snapshot()?;
@@ -85,13 +96,38 @@ fn the_databases_of_a_group_get_dumps_that_are_tested_and_can_be_loaded() -> Res
     cluster
         .run(&["volume", "export", &out.to_string_lossy(), "--snapshot", "1", "--path", "_dumps", "--app", "wiki-pg"])?
         .ok()?;
-    for (app, load) in [("wiki-pg", format!("{PSQL} postgres")), ("wiki-maria", MARIADB.to_owned())] {
-        let dump = std::fs::File::open(out.join(format!("{app}.sql")))?;
-        let loaded = cluster.command(&["exec", "--app", app, &load])?.stdin(dump).output()?;
-        ensure!(loaded.status.success(), "{loaded:?}");
-    }
+    let load = |app: &str, client: &str, dump: &str| {
+        fs::write(out.join("given"), dump)?;
+        anyhow::Ok(cluster.command(&["exec", "--app", app, client])?.stdin(File::open(out.join("given"))?).output()?)
+    };
+    let (psql, dump) = (format!("{PSQL} postgres"), fs::read_to_string(out.join("wiki-pg.sql"))?);
     let count = "SELECT count(*) FROM pages WHERE text = 'Zoë'";
+    ensure!(!load("wiki-pg", &psql, &dump.replace("pg_cron", "missing"))?.status.success());
+    ensure!(postgres("wiki", count)?.trim() == "0");
+    ensure!(!load("wiki-pg", &psql, &dump.replace("CREATE TABLE public.pages", "nonsense"))?.status.success());
+    postgres("pontoon_load", "SELECT undo()")?;
+    ensure!(postgres("wiki", count)?.trim() == "0");
+
+    // Neither a role that cannot be dropped nor a client stops a load.
+    postgres("postgres", "CREATE DATABASE later OWNER reader")?;
+    let in_postgres = format!("{PSQL} wiki -c 'SELECT 1' -c 'SELECT pg_sleep(100)'");
+    let in_mariadb = format!("{MARIADB} -n wiki -e 'BEGIN; SELECT count(*) FROM loose; DO sleep(100)'");
+    for (app, client, session) in [("wiki-pg", psql.as_str(), in_postgres), ("wiki-maria", MARIADB, in_mariadb)] {
+        let mut session = cluster.command(&["exec", "--app", app, &session])?.stdout(Stdio::piped()).spawn()?;
+        session.stdout.as_mut().context("its output")?.read_exact(&mut [0])?;
+        let loaded = load(app, client, &fs::read_to_string(out.join(format!("{app}.sql")))?)?;
+        ensure!(!session.wait()?.success() && loaded.status.success(), "{loaded:?}");
+    }
+    ensure!(postgres("later", "SELECT count(*) FROM pg_database")?.trim() == "5");
     ensure!([postgres("wiki", count)?, mariadb(count)?].iter().all(|found| found.trim() == "50000"));
+
+    // Pontoon's own services take these dumps, too.
+    let without_cron =
+        Vec::from_iter(dump.split("\n\n").filter(|part| part.contains("pontoon:") || !part.contains("cron")));
+    fs::write(out.join("wiki-pg.sql"), without_cron.join("\n\n"))?;
+    cluster.run(&["db", "create", "postgres", "own"])?.ok()?;
+    cluster.run(&["db", "import", "own", &out.join("wiki-pg.sql").to_string_lossy()])?.ok()?;
+    ensure!(cluster.run(&["db", "connect", "own", "--", "-Atc", count])?.ok()?.trim() == "50000");
 
     // A row that breaks its table's rule, which only a restore notices.
     postgres(
