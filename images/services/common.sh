@@ -78,3 +78,11 @@ read_url() {
     url_scheme=${BASH_REMATCH[1]} url_user=${BASH_REMATCH[3]} url_rest=${BASH_REMATCH[6]}
     url_password=$(percent_decode "${BASH_REMATCH[5]}")
 }
+
+# Says what a dump lacks of its server. Reads lines such as "-- pontoon:left-out the database app_queue".
+report_left_out() {
+    local names
+    names=$(sed -n 's/^-- pontoon:left-out /  /p')
+    [ -z "$names" ] || printf '%s\n' 'warning: this covers one database, and leaves out:' "$names" \
+        'To copy these, see "What a dump leaves out" in docs/data/database-import.md' >&2
+}

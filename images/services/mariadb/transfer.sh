@@ -7,14 +7,35 @@ host=${MARIADB_HOST:-server.internal}
 readonly whole=(--single-transaction --routines --events --no-tablespaces)
 # The data that an import replaces, until it has succeeded.
 readonly old=/data/before-import.sql
+# These print lines for report_left_out.
+readonly other_databases="SELECT concat('-- pontoon:left-out the database ', json_quote(schema_name))
+    FROM information_schema.schemata
+    WHERE schema_name NOT IN (database(), 'mysql', 'sys', 'information_schema', 'performance_schema')"
+readonly other_users="SELECT DISTINCT concat('-- pontoon:left-out the user ', json_quote(user)) FROM mysql.user
+    WHERE user <> 'app' AND host <> 'localhost'"
 
-export_dump() { mariadb-dump "${client[@]}" --host "$host" "${whole[@]}" app; }
+dump_app() { mariadb-dump "${client[@]}" --host "$host" "${whole[@]}" app; }
+
+export_dump() {
+    local file line
+    sql app -e "$other_databases; $other_users" >/tmp/left-out
+    for file in $options $settings; do
+        [ ! -s "$file" ] || echo "-- pontoon:left-out the settings in $file" >>/tmp/left-out
+    done
+    # So that the import can name them, too. It recognizes a dump by its first two lines and its last one.
+    dump_app | {
+        for _ in 1 2; do IFS= read -r line && printf '%s\n' "$line"; done
+        cat /tmp/left-out -
+    }
+    report_left_out </tmp/left-out
+}
 
 # Keeps the dump in /tmp/import.sql, without its database's name and its definers, whom this server does not know. Rows stay as they are,
 # as each statement with rows is one line, or has lines that begin with a parenthesis.
 adapt() {
     # shellcheck disable=SC2016 # SQL's backticks
     LC_ALL=C sed -E -e '/^(INSERT |REPLACE |\()/b' -e '/^USE /w /tmp/databases' \
+        -e '/^-- pontoon:left-out /w /tmp/left-out' \
         -e 's/^(USE |CREATE DATABASE |ALTER DATABASE |(\/\*![0-9]+ )?DROP DATABASE |SET @@SESSION.SQL_LOG_BIN).*;\r?$//' \
         -e '/^SET @@GLOBAL.GTID_PURGED/{:more;/;\r?$/!{N;bmore};s/[^\n]//g}' \
         -e '/^(\/\*!|CREATE )/s/DEFINER=`[^`]*`(@`[^`]*`)?//' >/tmp/import.sql
@@ -36,10 +57,14 @@ read_database() {
     read_url
     [[ $url_scheme =~ ^(mysql2?|mariadb)$ && $url_rest =~ ^(\[[^]]+\]|[^:/]+)(:([0-9]+))?/([^?]+) ]] ||
         fail "the URL must look like mysql://USER:PASSWORD@HOST/DATABASE"
-    local source=${BASH_REMATCH[1]#[}
-    MYSQL_PWD=$url_password mariadb-dump --no-defaults --default-character-set utf8mb4 --max-allowed-packet 1G "${whole[@]}" \
-        --skip-ssl-verify-server-cert --host="${source%]}" --port="${BASH_REMATCH[3]:-3306}" \
-        --user="$(percent_decode "$url_user")" -- "$(percent_decode "${BASH_REMATCH[4]}")" | adapt
+    local source=${BASH_REMATCH[1]#[} port=${BASH_REMATCH[3]:-3306} name remote
+    name=$(percent_decode "${BASH_REMATCH[4]}")
+    remote=(--no-defaults --default-character-set utf8mb4 --max-allowed-packet 1G --skip-ssl-verify-server-cert
+        --host="${source%]}" --port="$port" --user="$(percent_decode "$url_user")")
+    MYSQL_PWD=$url_password mariadb-dump "${remote[@]}" "${whole[@]}" -- "$name" | adapt
+    MYSQL_PWD=$url_password mariadb "${remote[@]}" --connect-timeout 20 --batch --skip-column-names \
+        -e "$other_databases" -- "$name" >/tmp/left-out ||
+        echo "could not list the other databases of that server, which this import leaves out" >&2
 }
 
 load() { # FILE
@@ -85,7 +110,7 @@ import() { # replace|if-empty READER
     rehearse
     check_empty "$1"
     create=$(sql -e 'SHOW CREATE DATABASE app' | cut -f2)
-    export_dump >$old.new
+    dump_app >$old.new
     sync $old.new
     mv $old.new $old
     trap - EXIT
@@ -95,6 +120,7 @@ import() { # replace|if-empty READER
         fail "The database has its old data again."
     fi
     rm $old
+    report_left_out </tmp/left-out
 }
 
 case $1 in

@@ -2,6 +2,7 @@
 # and tablespaces. Rows, strings and the numbers of lines stay as they are. Fails if the SQL is truncated.
 #
 # $ROLES has the roles that exist here, one in each line. Only they keep their privileges.
+# The file $LEFT_OUT gets the lines in which an export has named what it lacks.
 use strict;
 use warnings;
 
@@ -90,6 +91,7 @@ sub read_sql {
     }
 }
 
+open my $notes, '>', $ENV{LEFT_OUT} or fail("cannot write $ENV{LEFT_OUT}: $!");
 binmode STDIN;
 binmode STDOUT;
 while (my $line = <STDIN>) {
@@ -101,6 +103,12 @@ while (my $line = <STDIN>) {
     }
     fail("line $. of the dump has binary data; a dump must be SQL, gzipped, or of pg_dump -Fc") if index($line, "\0") >= 0;
     if ($statement eq '' && !$depth) {
+        # With these parts, the dump of a compose service replaces a whole server.
+        if ($line =~ /^-- pontoon:begin-psql/ .. $line =~ /^-- pontoon:end-psql/) {
+            leave_out('roles') if $line =~ /\bCREATE ROLE (?!(?:postgres|app);)/;
+            $line = "\n";
+        }
+        print $notes $line if $line =~ /^-- pontoon:left-out /;
         if ($line =~ /^-- PostgreSQL database (?:cluster )?dump( complete)?\r?$/) {
             $is_pg_dump = 1;
             $open_dumps += $1 ? -1 : 1;

@@ -10,6 +10,17 @@ readonly reserve=24
 readonly staging=pontoon_import
 readonly without_limits='-c role=none -c default_transaction_read_only=off -c statement_timeout=0 -c transaction_timeout=0
     -c idle_in_transaction_session_timeout=0 -c idle_session_timeout=0'
+# These print lines for report_left_out. Only a superuser can run the second one.
+readonly other_databases="SELECT '-- pontoon:left-out the database ' || to_json(datname) FROM pg_database
+    WHERE datname NOT IN (current_database(), 'postgres', '$staging') AND NOT datistemplate
+    AND has_database_privilege(oid, 'CREATE') ORDER BY 1"
+readonly roles_and_settings="SELECT '-- pontoon:left-out ' || what || to_json(name) FROM (
+    SELECT 'the role ', rolname::text FROM pg_roles WHERE rolname !~ '^(pg_.*|postgres|app|app_alt|pontoon_.*)\$'
+    UNION SELECT 'the setting ', name FROM pg_file_settings WHERE sourcefile LIKE '%.auto.conf'
+        AND name !~ '^(primary_|synchronous_standby_names)'
+    UNION SELECT 'the setting ', split_part(setting, '=', 1) FROM pg_db_role_setting, unnest(setconfig) AS setting
+        WHERE setting <> 'role=app'
+) AS found (what, name) ORDER BY 1"
 
 # The server needs about five times the size of a row to dump or load it. If the kernel killed that session's process, all others would
 # end too. This statement makes it fail with "out of memory" instead.
@@ -61,6 +72,13 @@ export_dump() { # FORMAT
     sql -c '\echo' -c "$(limit_session "SELECT pid FROM pg_stat_activity WHERE application_name = '$name'")" > >(cat >/tmp/waits) 2>/dev/null &
     await test -s /tmp/waits
     PGAPPNAME=$name PGOPTIONS=$without_limits pg_dump "${options[@]}" app
+    in_database app -c "$other_databases" -c "$roles_and_settings" >/tmp/left-out
+    # So that the import can name them, too.
+    case $1 in
+        plain) cat /tmp/left-out ;;
+        gzip) gzip </tmp/left-out ;;
+    esac
+    report_left_out </tmp/left-out
 }
 
 has_objects() { # DATABASE
@@ -99,7 +117,7 @@ load_sql() {
     local roles
     roles=$(sql -c "SELECT quote_ident(rolname) FROM pg_roles WHERE rolname <> 'postgres'")
     # After \restrict, psql runs no commands such as \connect. DISCARD fails if the dump has left a transaction open.
-    ROLES=$roles perl adapt-dump.pl |
+    ROLES=$roles LEFT_OUT=/tmp/left-out perl adapt-dump.pl |
         PGOPTIONS="$without_limits -c client_min_messages=warning -c synchronous_commit=local" sql --dbname $staging --output /dev/null \
             -c "$(limit_session 'pg_backend_pid()')" -c "\\restrict $SRANDOM$SRANDOM$SRANDOM" --file - -c 'DISCARD ALL'
 }
@@ -118,8 +136,11 @@ load_file() { with_dump load_dump; }
 load_url() {
     read_url
     [[ $url_scheme = postgres || $url_scheme = postgresql ]] || fail "the URL must begin with postgresql://"
-    env -u PGHOST -u PGUSER -u PGDATABASE PGPASSWORD="$url_password" PGCONNECT_TIMEOUT=20 \
-        pg_dump --no-password --no-owner --dbname "postgresql://${url_user:+$url_user@}$url_rest" | load_sql
+    local remote=(--no-password --dbname "postgresql://${url_user:+$url_user@}$url_rest")
+    as_client() { env -u PGHOST -u PGUSER -u PGDATABASE PGPASSWORD="$url_password" PGCONNECT_TIMEOUT=20 "$@"; }
+    as_client pg_dump "${remote[@]}" --no-owner | load_sql
+    as_client psql "${remote[@]}" --no-psqlrc --no-align --tuples-only -c "$other_databases" >/tmp/left-out ||
+        echo "could not list the other databases of that server, which this import leaves out" >&2
 }
 
 # One transaction renames both databases. The new one gets the settings and privileges of the old one.
@@ -178,6 +199,7 @@ import() { # replace|if-empty LOADER
     else
         sql -c "DROP DATABASE $aside (FORCE)" || echo "the old data is still in the database $aside; drop it" >&2
     fi
+    report_left_out </tmp/left-out
 }
 
 case $1 in

@@ -36,6 +36,123 @@ fn as_app(cluster: &Cluster, name: &str, url: &str, query: &str) -> Result<Outpu
     cluster.run(&["exec", "--app", name, "--", "psql", url, "-qAtc", query])
 }
 
+/// Runs the first block of commands in the manual that contains `part`.
+fn follow_manual(cluster: &Cluster, folder: &Path, part: &str) -> Result<()> {
+    let pages =
+        [include_str!("../../../docs/data/databases.md"), include_str!("../../../docs/data/database-import.md")];
+    let mut blocks = pages.iter().flat_map(|page| page.split("```")).filter_map(|block| block.strip_prefix("sh\n"));
+    let block = blocks.find(|block| block.contains(part)).with_context(|| format!("the manual lacks {part}"))?;
+    let pontoon = cluster.command(&[])?;
+    let output = Command::new("bash")
+        .args(["-ec", &format!("pontoon() {{ \"$0\" \"$@\"; }}\n{block}")])
+        .arg(pontoon.get_program())
+        .envs(pontoon.get_envs().filter_map(|(name, value)| Some((name, value?))))
+        .current_dir(folder)
+        .output()?;
+    ensure!(output.status.success(), "{block}{output:?}");
+    Ok(())
+}
+
+fn ensure_left_out(output: Output, names: &[&str]) -> Result<()> {
+    ensure!(names.iter().all(|name| output.stderr.contains(&format!("\"{name}\""))), "{output:?}");
+    output.ok().map(drop)
+}
+
+#[test]
+fn postgres_gets_a_read_only_user_and_its_copy_names_what_it_lacks() -> Result<()> {
+    if !skip::root_or_skip("copies of PostgreSQL") {
+        return Ok(());
+    }
+    let (cluster, folder, db) = (Cluster::start(Options::docker())?, tempfile::tempdir()?, "shop-db");
+    create(&cluster, folder.path(), &["postgres", db])?;
+    create(&cluster, folder.path(), &["postgres", "shop-db2"])?;
+    let (owner, reader) = (url(&cluster, db)?, "postgresql://reports:secret@127.0.0.1/app");
+    as_app(&cluster, db, &owner, "CREATE TABLE early AS SELECT 1")?.ok()?;
+    follow_manual(&cluster, folder.path(), "CREATE ROLE reports")?;
+    as_app(&cluster, db, &owner, "CREATE SCHEMA s; CREATE TABLE s.later AS SELECT 2")?.ok()?;
+    sql(&cluster, db, "CREATE TABLE by_hand AS SELECT 3")?;
+    ensure!(as_app(&cluster, db, reader, "SELECT * FROM early, s.later, by_hand")?.ok()?.trim() == "1|2|3");
+    for write in ["DELETE FROM s.later", "CREATE TABLE mine ()"] {
+        ensure!(as_app(&cluster, db, reader, write)?.failed(1)?.contains("permission denied"));
+    }
+
+    as_app(&cluster, db, &owner, "CREATE DATABASE app_queue")?.ok()?;
+    let in_queue = |name, query| as_app(&cluster, name, &owner.replace("/app?", "/app_queue?"), query)?.ok();
+    in_queue(db, "CREATE TABLE jobs AS SELECT 4")?;
+    sql(&cluster, db, "ALTER SYSTEM SET work_mem = '5MB'")?;
+    let (file, names) = (folder.path().join("dump"), ["app_queue", "reports", "work_mem"]);
+    ensure_left_out(service(&cluster, &["export", db, &file.to_string_lossy()])?, &names)?;
+    ensure_left_out(service(&cluster, &["import", "shop-db2", "--from", db])?, &names)?;
+    follow_manual(&cluster, folder.path(), "--create app_queue")?;
+    ensure!(in_queue("shop-db2", "TABLE jobs")?.trim() == "4");
+    let elsewhere = format!("{owner}&host=server.internal");
+    ensure_left_out(service(&cluster, &["import", db, "--from", &elsewhere, "--replace", "--yes"])?, &["app_queue"])
+}
+
+#[test]
+fn mariadb_gets_a_read_only_user_and_its_copy_names_what_it_lacks() -> Result<()> {
+    if !skip::root_or_skip("copies of MariaDB") {
+        return Ok(());
+    }
+    let (cluster, folder, db) = (Cluster::start(Options::docker())?, tempfile::tempdir()?, "shop-db");
+    let sql = |name, query| service(&cluster, &["connect", name, "--", "-Ne", query])?.ok();
+    create(&cluster, folder.path(), &["mariadb", db])?;
+    create(&cluster, folder.path(), &["mariadb", "shop-db2"])?;
+    follow_manual(&cluster, folder.path(), "SHOW VIEW")?;
+    sql(db, "CREATE TABLE later SELECT 1; CREATE DATABASE app_queue; CREATE TABLE app_queue.jobs SELECT 2")?;
+    let reader = "mariadb -h 127.0.0.1 -u reports -psecret app -Ne";
+    let as_reader = |query| cluster.run(&["exec", "--app", db, &format!("{reader} '{query}'")]);
+    ensure!(as_reader("SELECT * FROM later")?.ok()?.trim() == "1");
+    ensure!(as_reader("DELETE FROM later")?.failed(1)?.contains("command denied"));
+
+    ensure_left_out(service(&cluster, &["import", "shop-db2", "--from", db])?, &["app_queue", "reports"])?;
+    follow_manual(&cluster, folder.path(), "-B app_queue")?;
+    let dump = fs::File::open(folder.path().join("queue.sql"))?;
+    ensure!(cluster.command(&["db", "connect", "shop-db2"])?.stdin(dump).status()?.success());
+    ensure!(sql("shop-db2", "SELECT * FROM later, app_queue.jobs")?.trim() == "1\t2");
+    // In capitals, the CLI does not take the one-off's name for its own server for a service.
+    let elsewhere = service(&cluster, &["url", db])?.ok()?.trim().replace("shop-db.internal", "SERVER.INTERNAL");
+    ensure_left_out(service(&cluster, &["import", db, "--from", &elsewhere, "--replace", "--yes"])?, &["app_queue"])
+}
+
+#[test]
+fn a_database_is_removed_once_unlocked_and_comes_back_with_its_extension() -> Result<()> {
+    if !skip::root_or_skip("a removed database") {
+        return Ok(());
+    }
+    let cluster = Cluster::start(Options::docker())?;
+    let run = |line: &str| cluster.run(&Vec::from_iter(line.split(' ')));
+    run("project create maps")?.ok()?;
+    run("project lock maps")?.ok()?;
+    run("db create postgres db --extension postgis --memory 300M --project maps")?.ok()?;
+    sql(&cluster, "db", "CREATE EXTENSION postgis; CREATE TABLE places AS SELECT ST_Point(1, 2) AS place")?;
+    for line in ["db remove db --yes", "db unlock db", "app move db --to default", "project remove maps --yes"] {
+        ensure!(run(line)?.failed(1)?.contains("pontoon project unlock maps"), "{line}");
+    }
+    run("db lock db")?.ok()?;
+    run("project unlock maps")?.ok()?;
+    ensure!(run("db remove db --yes")?.failed(1)?.contains("db is locked"));
+    run("app unprotect db")?.ok()?;
+    let scale = cluster.json(&["app", "show", "db"])?["scale"].clone();
+    run("db remove db --yes")?.ok()?;
+
+    let data = cluster.json(&["volume", "show", "--app", "db"])?;
+    let last = &data["snapshots"].as_array().and_then(|all| all.last()).context("no backup")?["number"];
+    let restore_into = |copy: &str| {
+        run(&format!("db restore db {last} --into {copy} --yes"))?.ok()?;
+        ensure!(sql(&cluster, copy, "SELECT ST_X(place) FROM places")? == "1");
+        let app = cluster.json(&["app", "show", copy])?;
+        ensure!(app["project"] == "maps" && app["scale"] == scale, "{app}");
+        Ok(())
+    };
+    restore_into("copy")?;
+    run("db create postgres db --project maps")?.ok()?;
+    restore_into("second")?;
+    let refused = run(&format!("db restore db {last} --yes"))?.failed(1)?;
+    ensure!(refused.contains("--extension postgis"), "{refused}");
+    Ok(())
+}
+
 #[test]
 fn the_app_owns_its_database_and_the_operator_always_gets_in() -> Result<()> {
     if !skip::root_or_skip("PostgreSQL's roles") {
@@ -339,6 +456,14 @@ fn a_local_port_leads_to_valkey_which_keeps_its_settings() -> Result<()> {
     service(&cluster, &["rotate-password", "cache"])?.ok()?;
     ensure!(send("PING")?.contains("WRONGPASS"));
     let refused = service(&cluster, &["export", "cache"])?.failed(1)?;
-    ensure!(refused.contains("a valkey service cannot export"), "{refused}");
+    ensure!(refused.contains("a valkey service cannot export") && refused.contains("database-import.md"), "{refused}");
+
+    let folder = tempfile::tempdir()?;
+    let command = |words: &[&str]| service(&cluster, &[&["connect", "cache", "--"], words].concat())?.ok();
+    command(&["SET", "a", "exported"])?;
+    follow_manual(&cluster, folder.path(), "--rdb -")?;
+    command(&["MSET", "a", "changed", "b", "later"])?;
+    follow_manual(&cluster, folder.path(), "valkey-check-rdb")?;
+    ensure!(command(&["MGET", "a", "b"])?.trim() == "exported");
     Ok(())
 }

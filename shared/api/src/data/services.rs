@@ -234,6 +234,11 @@ impl Service {
             None
         } else if gains_it {
             Some(format!("{name} cannot {purpose} with its old scripts; run `pontoon db update {name}` first"))
+        } else if capability == Capability::Transfer {
+            Some(format!(
+                "a {kind} service cannot {purpose}; `pontoon db fork {name} NEW` copies it, and \
+                 docs/data/database-import.md says how to move its data in and out"
+            ))
         } else {
             Some(format!("a {kind} service cannot {purpose}; docs/data/databases.md says what to do instead"))
         }
