@@ -131,6 +131,17 @@ fn a_deployment_comes_back_with_the_time_at_which_it_ended() {
 }
 
 #[test]
+fn earlier_deployments_come_back_too_since_they_have_the_restore_points() {
+    let mut world = world();
+    let ids = |world: &World| Vec::from_iter(world.state.deployments().map(|row| row.id));
+    let before = ids(&world);
+    let deletion = destroy(&mut world, "shop");
+    assert_eq!(ids(&world).len() + 2, before.len());
+    undelete(&mut world, deletion);
+    assert_eq!(ids(&world), before);
+}
+
+#[test]
 fn pruned_files_are_deleted_after_48_hours_and_no_sooner() {
     let mut world = world();
     let deletion = prune(&mut world, "blog");

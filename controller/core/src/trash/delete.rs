@@ -178,6 +178,10 @@ impl State {
         } = AppTables::of(self);
         rows.releases.extend(matching(releases, |row| row.app == *name));
         rows.builds.extend(matching(builds, |row| row.app == *name && matches!(row.state, BuildState::Ended { .. })));
+        if self.feature_level() >= RULES {
+            // They have the restore points of its migrations.
+            rows.deployments.extend(matching(deployments, |row| row.app == *name && row.phase.is_over()));
+        }
         if let Some(live) = app.live.and_then(|live| deployments.get(&live.deployment)) {
             let at = match live.phase {
                 Phase::Done { at } | Phase::Watched { at, .. } => at,
