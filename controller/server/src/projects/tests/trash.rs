@@ -57,3 +57,52 @@ async fn a_project_gives_no_role_to_a_later_account_of_a_member_who_was_removed(
     let create = call::create_app(&from_json(json!({"name": "site", "project": "ours"})));
     assert_eq!(api.call_as(&later, create).await.status, 403);
 }
+
+#[tokio::test]
+async fn a_project_that_has_come_back_sees_no_events_of_its_namesake() {
+    let api = super::cluster().await;
+    let remove = || call::destroy_project(&parsed("ours"), &from_json(json!({})));
+    let create = |app: &str| call::create_app(&from_json(json!({"name": app, "project": "ours"})));
+    let ours = project_with_admin(&api, "ours").await;
+    api.ok(TOKEN, remove()).await;
+    let id = api.ok(TOKEN, call::list_trash()).await[0].id;
+    api.ok(TOKEN, call::create_project(&from_json(json!({"project": "ours"})))).await;
+    api.ok(TOKEN, create("theirs")).await;
+    api.ok(TOKEN, call::destroy_app(&parsed("theirs"))).await;
+    api.ok(TOKEN, remove()).await;
+
+    api.ok(TOKEN, call::undelete(id)).await;
+    api.ok(&ours, create("site")).await;
+    api.ok(&ours, call::change_labels(&parsed("site"), &from_json(json!({"set": {"last": "one"}})))).await;
+    assert!(!json!(api.events(&ours).await).to_string().contains("theirs"));
+    assert!(api.ok(&ours, call::list_trash()).await.is_empty());
+}
+
+#[tokio::test]
+async fn status_names_an_old_password_and_the_trash_replaces_it_also_before_an_upgrade_is_finalized() {
+    let upgraded = Fixture::upgraded_from(6).await;
+    upgraded.add_host("nas", "attic").await;
+    for api in [upgraded, super::cluster().await] {
+        let site = parsed("site");
+        let set = |app: &str, name: &str, value: &str| {
+            call::change_env(&parsed(app), &from_json(json!({"set": {name: value}})))
+        };
+        let is_named = async || api.run(call::show_status()).await.1.to_string().contains("old_password");
+        api.ok(TOKEN, call::create_app(&from_json(json!({"name": "site"})))).await;
+        api.ok(TOKEN, call::create_service(&from_json(json!({"name": "db", "kind": "postgres"})))).await;
+        let attach = json!({"set": {"db": {"app": "db", "variable": "URL"}}});
+        api.ok(TOKEN, call::change_links(&site, &from_json(attach))).await;
+        let url = api.ok(TOKEN, call::show_env(&site)).await["URL"].clone();
+        api.ok(TOKEN, set("site", "QUEUE", &format!("{url}_queue"))).await;
+        assert!(!is_named().await);
+        api.ok(TOKEN, set("db", "SERVICE_PASSWORD", "second")).await;
+        assert!(is_named().await);
+
+        api.ok(TOKEN, call::destroy_app(&site)).await;
+        let id = api.ok(TOKEN, call::list_trash()).await[0].id;
+        api.ok(TOKEN, call::undelete(id)).await;
+        let env = api.ok(TOKEN, call::show_env(&site)).await;
+        assert!(env["URL"].contains(":second@") && env["QUEUE"] == format!("{}_queue", env["URL"]), "{env:?}");
+        assert!(!is_named().await);
+    }
+}
