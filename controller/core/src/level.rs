@@ -175,3 +175,7 @@ pub const DRILLS_BY_NAME: u32 = 7;
 
 /// From this level on the core refuses changes that break its rules, and projects have ids (decision 0061).
 pub const RULES: u32 = 7;
+
+/// From this level on steps have results, replaced volumes can be restored, and only one operation at a time replaces
+/// the same data (decision 0062).
+pub const STEP_RESULTS: u32 = 7;

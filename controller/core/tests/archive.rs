@@ -1,5 +1,8 @@
 //! The WAL archive of a service. The tests take the steps of the leader themselves.
 
+mod data_rollback;
+mod replaced;
+
 use std::ops::Range;
 use std::time::Duration;
 
@@ -254,13 +257,13 @@ fn first_base_backups_push_out_no_regular_one() {
         begin(&mut world).unwrap();
         first_base(&mut world);
     }
-    assert_eq!(kept(&world), [(1, Regular), (2, Regular), (5, NewHistory), (6, NewHistory)]);
+    assert_eq!(kept(&world), [(1, Regular), (2, Regular), (7, NewHistory), (9, NewHistory)]);
     base(&mut world);
     base(&mut world);
     // Those on request count only then.
     world.tick(Deletion::KEPT);
     base(&mut world);
-    assert_eq!(kept(&world), [(7, Regular), (8, Regular), (9, Regular)]);
+    assert_eq!(kept(&world), [(10, Regular), (11, Regular), (9, Regular)]);
 }
 
 #[test]

@@ -596,6 +596,7 @@ fn operation() -> operations::Operation {
         deployments: vec![DeploymentId(2)],
         servo: Some(ServoId(3)),
         reverted: None,
+        result: None,
     };
     operations::Operation {
         id: OperationId(1),
@@ -619,6 +620,19 @@ fn operation() -> operations::Operation {
             left: Some("db".into()),
         }),
         measured: Some(Box::new(measured())),
+        based_on: None,
+    }
+}
+
+fn operation_with_results() -> operations::Operation {
+    use operations::StepResult::*;
+    let results = [Snapshot(1), Replaced(2), ReplacedAt(Timestamp(5)), ReplacedIntoDump, SameImage];
+    let stop = Some(operations::Stop::because(operations::Cause::Overtaken, "no"));
+    operations::Operation {
+        begun: results.map(|result| operations::Begun { result: Some(result), ..Default::default() }).into(),
+        outcome: Some(operations::Outcome { at: Timestamp(6), stop, left: None }),
+        based_on: Some(ReleaseNumber(2)),
+        ..operation()
     }
 }
 
@@ -677,8 +691,11 @@ fn project() -> Project {
         copies: CopySettings { replica: Some(Failover::Auto), snapshots: Some(SnapshotSchedule::default()) },
     };
     Project {
-        services: [("web".into(), ProjectService { app, aliases: ["web".into()].into(), is_managed: false, deployed })]
-            .into(),
+        services: [(
+            "web".into(),
+            ProjectService { app, aliases: ["web".into()].into(), is_managed: false, deployed, needs: [].into() },
+        )]
+        .into(),
         variables: [("A".into(), "b".into())].into(),
         local_variables: ["B".into()].into(),
         grants: [("web".into(), grant)].into(),
@@ -922,6 +939,7 @@ fn copies(at: Timestamp) -> Copies {
             delete_at: Some(at),
             has_writes_after: None,
             replaced_by_copy_of: None,
+            saved_as: None,
         }],
         task: Some(VolumeTask {
             only: [].into(),
@@ -934,7 +952,12 @@ fn copies(at: Timestamp) -> Copies {
             loader: Some(ServoId(3)),
             scheduled: false,
         }),
-        ended: vec![EndedTask { id: 6, action: VolumeAction::Snapshot, at, error: Some("why".into()) }],
+        ended: vec![EndedTask {
+            id: 6,
+            action: VolumeAction::Snapshot,
+            at,
+            error: Some(TaskError::Failed("why".into())),
+        }],
         ..Copies::default()
     }
 }
@@ -948,6 +971,7 @@ fn replicated_copies(at: Timestamp) -> Copies {
         delete_at: None,
         has_writes_after: Some(at),
         replaced_by_copy_of: None,
+        saved_as: None,
     };
     let actions = [
         VolumeAction::UseReplica { how: Takeover::Automatic, synced_at: Some(at) },
@@ -1419,11 +1443,14 @@ fn golden_bytes_of_every_row() {
         phase,
         user: None,
         restore_point: None,
+        superseded_by: None,
         base_images: BaseImages::Current,
     };
     row(&mut text, "Deployment", &deployment);
     let base_images = BaseImages::Renewed { instead_of: Timestamp(5) };
     row(&mut text, "Deployment.base_images", &Deployment { base_images, ..deployment.clone() });
+    let superseded_by = Some(DeploymentId(9));
+    row(&mut text, "Deployment.superseded_by", &Deployment { superseded_by, ..deployment.clone() });
     row(&mut text, "Deployment.restore_point", &Deployment { restore_point: Some(Timestamp(5)), ..deployment.clone() });
     let phase = Phase::Releasing { servo: Some(ServoId(3)) };
     row(&mut text, "Deployment", &Deployment { phase, ..deployment.clone() });
@@ -1502,6 +1529,14 @@ fn golden_bytes_of_every_row() {
         ..Copies::default()
     };
     row(&mut text, "CopiesRow", &CopiesRow { app: name("notes"), copies: went_back });
+    let mut saved = copies(at);
+    saved.leftovers[0].saved_as = Some(SavedAs { number: 3, volume: "data".into(), task: 6 });
+    saved.ended[0].error = Some(TaskError::Cancelled);
+    row(&mut text, "CopiesRow.saved_as", &CopiesRow { app: name("notes"), copies: saved });
+    row(&mut text, "Operation.results", &operation_with_results());
+    let mut ordered = project();
+    ordered.services.values_mut().for_each(|service| service.needs = ["db".into()].into());
+    row(&mut text, "Project.needs", &ordered);
     let dumps = vec![Dump { app: name("db"), state: DumpState::Unverified, error: Some("why".into()) }];
     let snapshots = vec![VolumeSnapshot { dumps, is_requested: true, archived_lsn: Some(7), ..snapshot() }];
     row(

@@ -1,5 +1,7 @@
 //! Updates to the newest image of a tag. The leader is replaced after every command.
 
+mod care;
+
 use std::time::Duration;
 
 use pontoon_core::RejectedKind;
@@ -11,6 +13,9 @@ use pontoon_model::*;
 use crate::common::{World, assignment, refused};
 use crate::operations::{finish_task, operation, replace_leader, running_builds, source, store, volume_tasks};
 use crate::replica::{cluster, name};
+
+/// The digest of an image that keeps its data in another folder.
+const MOVED: &str = "sha256:moved";
 
 fn app() -> AppName {
     name("wiki")
@@ -25,6 +30,7 @@ fn world(has_volume: bool) -> World {
     let settings = ReleaseSettings { volumes, in_place: Some(has_volume), ..Default::default() };
     let mut build = source(&app(), settings);
     build.settings.watch_secs = None;
+    build.settings.data_folders = Some([].into());
     world.apply(build).unwrap();
     end_build(&mut world, "sha256:old");
     world.converge();
@@ -35,10 +41,11 @@ fn world(has_volume: bool) -> World {
 
 fn end_build(world: &mut World, digest: &str) {
     world.settle();
-    for build in running_builds(world) {
+    for build in running_builds(world).into_iter().filter(|build| build.host.is_some()) {
         let bundle = BlobRef { digest: Digest::of(digest.as_bytes()), size: MemoryBytes(1000) };
         let tag = Some(ImageTag { name: "wiki:2".into(), digest: Some(digest.into()) });
-        let facts = BuildFacts { image: Some(ImageFacts { tag, ..Default::default() }), ..Default::default() };
+        let volumes = if digest == MOVED { vec!["/var/lib/wiki".into()] } else { Vec::new() };
+        let facts = BuildFacts { image: Some(ImageFacts { tag, volumes, ..Default::default() }), ..Default::default() };
         let outcome = BuildOutcome::Succeeded { bundle };
         world.apply(EndBuild { host: build.host.unwrap(), build: build.id, outcome, facts }).unwrap();
     }
@@ -231,47 +238,4 @@ fn only_apps_that_run_a_tag_and_have_asked_for_it_are_updated() {
         RejectedKind::Invalid,
         "does not run a tag",
     );
-}
-
-#[test]
-fn a_restore_spares_the_services_that_users_have_reached_meanwhile() {
-    for (other_process, expected) in [("web", ["data"].as_slice()), ("server", &["data", "other"])] {
-        let mut world = cluster(&["a/east", "b/west"]);
-        let plan = |app: &str, process: &str, volume: &str| {
-            let volumes = [(volume.to_owned(), VolumeSettings { path: "/data".into(), ..Default::default() })].into();
-            let mut build = source(&name(app), ReleaseSettings { volumes, ..Default::default() });
-            build.processes = [(name(process), Process { command: "serve".into() })].into();
-            let deployed =
-                Deployed { image: "a".into(), variables: [].into(), fingerprint: Digest([1; 32]), bundle: None };
-            let scale = Scale { count: Count::anywhere(1), size: Size::default() };
-            let change = ServiceChange { needs: [].into(), env: [].into(), process: name(process), scale, deployed };
-            let action = ServiceAction::Deploy(Box::new((build, change)));
-            (app.to_owned(), ServicePlan { app: name(app), aliases: [].into(), domains: Vec::new(), action })
-        };
-        let services = [plan("wiki", "web", "data"), plan("wiki-other", other_process, "other")].into();
-        let (variables, local_variables, copies, template) = Default::default();
-        let project = name("wiki");
-        world
-            .apply(DeployProject {
-                near: [].into(),
-                project,
-                is_group: true,
-                services,
-                variables,
-                local_variables,
-                copies,
-                template,
-            })
-            .unwrap();
-        (0..2).for_each(|_| end_build(&mut world, "sha256:old"));
-        world.converge();
-        let before = world.state.volumes_of(&app()).unwrap().clone();
-
-        let id = run_to_deploy(&mut world);
-        crash_new_servo(&mut world);
-        run_to_end(&mut world, id, "sha256:new");
-        let after = &world.state.volumes_of(&app()).unwrap().volumes;
-        let replaced = after.iter().filter(|(name, volume)| before.volumes[*name].generation != volume.generation);
-        assert_eq!(Vec::from_iter(replaced.map(|(name, _)| name.as_str())), expected, "{other_process}");
-    }
 }

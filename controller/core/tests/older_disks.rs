@@ -70,7 +70,7 @@ fn keeping_older_volumes_sets_the_newer_replica_aside() {
     let newer = Holder::replica(&world.state, &app()).unwrap().paths();
     world.apply(note.clone()).unwrap();
     refused(world.apply(KeepOlderVolumes { app: app() }), RejectedKind::Conflict, "is busy");
-    step(&mut world, TaskStep::Fail(EndedTask::CANCELLED.into())).unwrap();
+    step(&mut world, TaskStep::Fail(TaskError::Cancelled.into())).unwrap();
     world.apply(KeepOlderVolumes { app: app() }).unwrap();
     refused(world.apply(note), RejectedKind::Conflict, "changed meanwhile");
     let kept = copies(&world).leftovers.remove(0);

@@ -311,7 +311,8 @@ fn a_failed_build_removes_the_new_service_and_says_why() {
     world.apply(ReportBuild { host: build.host.unwrap(), build: build.id, outcome }).unwrap();
     take_move(&mut world, id);
     let outcome = operation(&world, id).outcome.unwrap();
-    let stop = Stop::Failed { reason: "the build of new failed: no disk".into(), last_lines: vec!["full".into()] };
+    let (reason, cause) = ("the build of new failed: no disk".into(), pontoon_model::operations::Cause::Build);
+    let stop = Stop::Failed { reason, last_lines: vec!["full".into()], cause };
     assert_eq!((outcome.stop, outcome.left.as_deref()), (Some(stop), Some("new was removed again")));
     assert!(world.state.app(&name("new")).is_none());
 }

@@ -61,6 +61,7 @@ pub use data::backups::{
 };
 pub use data::database_variables::DatabaseVariables;
 pub use data::dump::{Database, Dump, DumpState};
+pub use data::replaced::{Replaced, SavedAs};
 pub use data::replica::{Failover, Replica, Takeover};
 pub use data::replication::{
     Layout, Member, MemberNotes, MemberOrders, MemberReport, MemberState, Protection, ReplicationRow, Stage, Standing,
@@ -72,6 +73,7 @@ pub use data::snapshot::{
     Copies, CopiesRow, EndedTask, FileType, Leftover, Location, Loss, Place, Repository, Retention, SnapshotFile,
     SnapshotSchedule, VolumeAction, VolumeSnapshot, VolumeTask,
 };
+pub use data::task_error::TaskError;
 pub use data::transfer::{DumpFormat, TransferCommand};
 pub use data::trash::{Deleted, DeletedVolume, Deletion};
 pub use data::volume::{Volume, VolumeSettings, VolumesRow};

@@ -73,12 +73,24 @@ impl State {
         if command.level() > self.header.feature_level {
             return Err(Rejected::needs_level(command.level()));
         }
-        let outcome = self.apply_within_rules(command);
+        let outcome = self.check_exclusive(command).and_then(|()| self.apply_within_rules(command));
         if let Some(app) = may_start_volume_task(command) {
             self.record_volume_task(app);
         }
         self.answers.remember(*key, self.header.index, self.header.time, &outcome);
         outcome
+    }
+
+    /// The steps of an operation do not come this way: it has had their data to itself since its start.
+    fn check_exclusive(&self, command: &Command) -> Result<(), Rejected> {
+        if !self.has_step_results() {
+            return Ok(());
+        }
+        match command {
+            Command::StartOperation(start) => self.check_data_is_free(&start.plan),
+            Command::StartVolumeTask(task) => self.check_task_is_free(&task.app, &task.action),
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn apply_step_command(&mut self, command: &StepCommand) -> Outcome {

@@ -34,8 +34,9 @@ impl State {
         is_window_open: bool,
         now: Timestamp,
     ) -> Option<&AppName> {
-        (self.is_quiet() && self.feature_level() >= level::MAINTENANCE && self.maintenance().schedule.is_some())
-            .then_some(())?;
+        if !self.is_quiet() || self.feature_level() < level::MAINTENANCE || self.maintenance().schedule.is_none() {
+            return None;
+        }
         let outdated = replaced.iter().filter_map(|id| self.servo(*id)).filter(|servo| self.is_live(servo));
         let apps: BTreeSet<_> = outdated.filter(|servo| servo.one_off.is_none()).map(|servo| &servo.app).collect();
         apps.into_iter().find(|name| {

@@ -93,7 +93,8 @@ pub fn notes(state: &State, wanted: &ReleaseSettings, release: &Release) -> Vec<
     kept.chain(lost).chain(unused).collect()
 }
 
-fn without_mount(settings: &ReleaseSettings) -> Vec<String> {
+/// The data folders whose files are deleted with each servo.
+pub fn without_mount(settings: &ReleaseSettings) -> Vec<String> {
     settings.data_folders.iter().flatten().filter(|path| !settings.has_mount_at(path)).cloned().collect()
 }
 

@@ -141,6 +141,7 @@ impl State {
         let (app, started_at) = (app.clone(), self.header.time);
         self.put_deployment(Deployment {
             restore_point: None,
+            superseded_by: None,
             base_images: pontoon_model::BaseImages::Current,
             user: self.actor.clone(),
             id,

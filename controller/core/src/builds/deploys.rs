@@ -327,18 +327,21 @@ impl State {
         release.number = ReleaseNumber(app.releases_made);
         release.settings.user.clone_from(&self.actor);
         let (name, number) = (app.name.clone(), release.number);
-        let has_web = release.processes.contains_key(&ProcessName::web());
-        let wakes = self.header.feature_level >= WAKING_RELEASES && has_web && self.is_asleep(&app);
         self.put_app(app);
         self.put_release(release);
-        if wakes {
+        Reply::Release { number, deployment: self.deploy_release(&name, number) }
+    }
+
+    /// Starts the first deployment of a stored release.
+    pub(super) fn deploy_release(&mut self, name: &AppName, number: ReleaseNumber) -> DeploymentId {
+        let has_web = self.release(name, number).is_some_and(|row| row.processes.contains_key(&ProcessName::web()));
+        let is_asleep = self.app(name).is_some_and(|app| self.is_asleep(app));
+        if self.header.feature_level >= WAKING_RELEASES && has_web && is_asleep {
             let why = format!("{number} must show that it starts");
             // An app that sleeps has rules, and a refusal is recorded as a decision.
             let _ = self.scale_by_rules(&ScaleByRules { app: name.clone(), process: ProcessName::web(), to: 1, why });
         }
-        let phase = self.first_phase(&name, number);
-        let deployment = self.begin_deployment(&name, number, phase);
-        Reply::Release { number, deployment }
+        self.begin_deployment(name, number, self.first_phase(name, number))
     }
 
     /// Starts a deployment of an existing release; it supersedes the current one.
@@ -356,6 +359,7 @@ impl State {
             phase,
             user: self.actor.clone(),
             restore_point: None,
+            superseded_by: None,
             base_images: pontoon_model::BaseImages::Current,
         });
         if let Some(app) = self.apps.get(name).cloned() {
@@ -375,7 +379,8 @@ impl State {
                 Phase::superseded(at, by)
             }
         };
-        self.put_deployment(Deployment { phase, ..Deployment::clone(&before) });
+        let superseded_by = (before.phase.switched().is_none() && self.has_step_results()).then_some(by);
+        self.put_deployment(Deployment { phase, superseded_by, ..Deployment::clone(&before) });
         // If it was promoting a side release, that ends too.
         self.end_side_releases(&app.name, "a newer deployment took its place", |beside| {
             beside.deployment() == Some(before.id)

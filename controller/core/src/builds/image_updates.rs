@@ -87,7 +87,8 @@ impl State {
     /// Whether the app should get the image with this digest in a maintenance window. Apps take turns, and wait for all other work.
     pub fn is_image_update_due(&self, app: &App, digest: &str, now: Timestamp) -> bool {
         let has_rested = self.last_image_update(&app.name).is_none_or(|last| {
-            let has_deployed = last.begun.iter().any(|begun| !begun.deployments.is_empty());
+            let has_deployed =
+                last.taken().any(|(step, begun)| step.app() == Some(&app.name) && !begun.deployments.is_empty());
             last.plan.author != Author::Cluster || has_deployed || now.since(last.started_at) >= RETRY_AFTER
         });
         app.updates_image
@@ -145,6 +146,9 @@ impl State {
             self.deployments().any(|row| row.app == *app && (row.id.0 > build.0 || !row.phase.is_over()));
         if is_overtaken || self.step_of(app).is_some_and(|(_, step)| !step.state.is_over()) {
             return Err(Rejected::conflict(format!("somebody has deployed or restarted {app} meanwhile; try again")));
+        }
+        if self.has_step_results() {
+            return Ok(Reply::Deployment(self.deploy_release(app, number)));
         }
         Ok(Reply::Deployment(self.begin_deployment(app, number, self.first_phase(app, number))))
     }

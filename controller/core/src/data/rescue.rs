@@ -55,7 +55,7 @@ pub(crate) fn attempt(state: &State, row: &VolumesRow, since: u64) -> Result<Vol
     let action = VolumeAction::Restore { snapshot: snapshot.number, to: None, until, from: None };
     let failure = state.copies_of(&row.app).and_then(|copies| copies.failures(&action).next());
     match failure.filter(|task| task.id > since).and_then(|task| task.error.clone()) {
-        Some(error) => Err(error),
+        Some(error) => Err(error.into()),
         None => state.checked_action(&row.app, &action).map(|_| action).map_err(|refusal| refusal.message),
     }
 }

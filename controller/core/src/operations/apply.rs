@@ -1,10 +1,10 @@
 //! Starts operations, and moves them from step to step.
 
-use pontoon_model::operations::{Author, Begun, Kind, Operation, Plan, Step, Stop};
+use pontoon_model::operations::{Author, Begun, Kind, Operation, Plan, Step, StepResult, Stop};
 use pontoon_model::{AppName, OperationId, VolumeAction};
 
 use super::commands::{Advance, AdvanceOperation, CancelOperation, NoteDrill, StartOperation, StepCommand};
-use super::steps;
+use super::{data_rollback, exclusion, import, steps};
 use crate::level;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
@@ -14,6 +14,11 @@ impl State {
         self.check_not_running(plan)?;
         let mut operation = self.new_operation(plan.clone());
         let id = operation.id;
+        if let (Kind::RollBackWithData, Some(app)) = (plan.kind, &plan.app)
+            && self.has_step_results()
+        {
+            operation.based_on = Some(data_rollback::settled_release(self, app)?);
+        }
         if let Some(commands) = commands {
             operation.begun.push(self.begin_step(&plan.author, commands)?);
         }
@@ -33,6 +38,7 @@ impl State {
             outcome: None,
             measured: None,
             owner: None,
+            based_on: None,
         }
     }
 
@@ -47,11 +53,7 @@ impl State {
         };
         match self.running_operations().find(|other| conflicts(other.plan.kind) && other.plan.app == plan.app) {
             None => Ok(()),
-            Some(other) => Err(Rejected::conflict(format!(
-                "the cluster is already {}; follow that with `pontoon operation watch {1}`, or stop it with `pontoon operation cancel {1}`",
-                other.plan.title(),
-                other.id
-            ))),
+            Some(other) => Err(exclusion::busy(other)),
         }
     }
 
@@ -117,10 +119,16 @@ impl State {
         }
         match &command.advance {
             Advance::Begin(commands) => {
+                if operation.based_on.is_some() {
+                    data_rollback::check_not_overtaken(self, &operation)?;
+                }
                 operation.begun.push(self.begin_step(&operation.plan.author, commands)?);
                 self.put_operation(operation);
             }
             Advance::Complete => {
+                if self.has_step_results() {
+                    operation.begun[command.step].result = self.result_of(&operation);
+                }
                 operation.step += 1;
                 operation.since = self.header.time;
                 match operation.current() {
@@ -131,11 +139,31 @@ impl State {
             Advance::Stop(stop) => self.stop_operation(operation, stop.clone()),
             Advance::Revert(commands) => {
                 operation.begun[command.step].reverted = Some(self.begin_step(&operation.plan.author, commands)?.index);
+                if let Some(Step::DeployImage { app }) = operation.current()
+                    && self.has_step_results()
+                {
+                    // Otherwise the previous image would accept writes while the snapshot is unpacked.
+                    self.halt(&self.data_owner(app).clone());
+                }
                 self.put_operation(operation);
             }
             Advance::Finish(why) => self.end_operation(operation, None, Some(why.clone())),
         }
         Ok(Reply::Done)
+    }
+
+    /// The result of the current step, which is complete. A volume task has recorded its own.
+    fn result_of(&self, operation: &Operation) -> Option<StepResult> {
+        let begun = operation.current_begun()?;
+        match operation.current()? {
+            Step::PullImage { app } => {
+                self.release_of_build(app, begun.build?).is_none().then_some(StepResult::SameImage)
+            }
+            Step::Import { service, replace: true, .. } => {
+                import::result(import::servo_of(self, service, begun)?.last_exit.as_ref()?)
+            }
+            _ => begun.result,
+        }
     }
 
     pub(crate) fn cancel_operation(&mut self, command: &CancelOperation) -> Outcome {

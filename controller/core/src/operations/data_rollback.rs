@@ -1,10 +1,13 @@
-//! Rolls an app back together with its databases, to just before the release command that came after the release.
+//! Rolls an app back together with its databases, to just before a release command.
 
 use std::collections::BTreeSet;
 
-use pontoon_model::operations::{Author, Kind, Plan, Step};
-use pontoon_model::{AppName, Deployment, Phase, RecoveryTarget, ReleaseNumber, Timestamp, VolumeAction};
+use pontoon_model::operations::{Author, Kind, Operation, Plan, Step, StepResult};
+use pontoon_model::{AppName, DeploymentId, RecoveryTarget, ReleaseNumber, Timestamp, VolumeAction};
 
+use super::released;
+use super::restore_points::{History, RestorePoint};
+use crate::apps::lifecycle::nothing_live;
 use crate::data::wal_archive;
 use crate::outcome::Rejected;
 use crate::state::State;
@@ -14,7 +17,7 @@ pub struct DataRollback {
     pub app: AppName,
     pub to: ReleaseNumber,
     /// All later writes to `databases` are discarded.
-    pub at: Timestamp,
+    pub point: RestorePoint,
     /// Each with the base backup that it starts from.
     pub databases: Vec<(AppName, u32)>,
     /// Attached services that cannot be restored to a point in time.
@@ -23,17 +26,34 @@ pub struct DataRollback {
     pub shared_with: BTreeSet<AppName>,
 }
 
+/// How a client names the restore point.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Choice {
+    /// Refused if several can be meant.
+    Only,
+    Before(DeploymentId),
+    /// Released clients confirm a point by its time.
+    At(Timestamp),
+}
+
 impl DataRollback {
     pub fn new(state: &State, app: &AppName, to: Option<ReleaseNumber>) -> Result<Self, Rejected> {
-        let row = state.app_or_reject(app)?;
-        // A failed deploy may have left its migration behind, under the release that is still live.
-        let failed = state.newest_over(app).filter(|last| has_failed(last) && last.restore_point.is_some());
-        let to = to.or(failed.and(row.live).map(|live| live.release)).or_else(|| row.rolls_back_to());
-        let to = to.filter(|to| state.release(app, *to).is_some());
-        let to = to.ok_or_else(|| {
-            Rejected::conflict(format!("{app} has no such release to go back to; see `pontoon release list`"))
-        })?;
-        let at = restore_point(state, app, to)?;
+        Self::chosen(state, app, to, Choice::Only)
+    }
+
+    pub fn chosen(state: &State, app: &AppName, to: Option<ReleaseNumber>, choice: Choice) -> Result<Self, Rejected> {
+        let existing = |to| {
+            let none = || Rejected::conflict(format!("{app} has no {to} to go back to; see `pontoon release list`"));
+            state.release(app, to).map(|row| row.number).ok_or_else(none)
+        };
+        let (row, to) = (state.app_or_reject(app)?, to.map(existing).transpose()?);
+        let history = History::of(state, &row, settled_release(state, app)?);
+        let point = match choice {
+            Choice::Only => history.only_candidate(to)?,
+            Choice::Before(deployment) => history.find(|point| point.deployment == deployment)?,
+            Choice::At(time) => history.find(|point| point.at == time)?,
+        };
+        let to = existing(history.release_for(&point, to)?)?;
         let attached =
             state.links_of(app).filter(|(_, link)| link.variable.is_some()).map(|(_, link)| link.app.clone());
         let (with_wal, unchanged): (Vec<_>, _) =
@@ -45,11 +65,11 @@ impl DataRollback {
         }
         let users = with_wal.iter().flat_map(|service| state.links_to(service)).map(|(user, ..)| user.clone());
         let shared_with = users.filter(|user| user != app).collect();
-        let databases = with_wal.iter().map(|service| Ok((service.clone(), base_for(state, service, at)?)));
+        let databases = with_wal.iter().map(|service| Ok((service.clone(), base_for(state, service, point.at)?)));
         Ok(Self {
             app: app.clone(),
             to,
-            at,
+            point,
             databases: databases.collect::<Result<_, Rejected>>()?,
             unchanged,
             shared_with,
@@ -60,8 +80,12 @@ impl DataRollback {
     pub fn plan(&self, state: &State, keep_env: bool, author: Author) -> Plan {
         let (app, mut steps) = (self.app.clone(), Vec::new());
         for (service, snapshot) in self.databases.iter().cloned() {
-            let action =
-                VolumeAction::Restore { snapshot, to: None, until: Some(RecoveryTarget::Time(self.at)), from: None };
+            let action = VolumeAction::Restore {
+                snapshot,
+                to: None,
+                until: Some(RecoveryTarget::Time(self.point.at)),
+                from: None,
+            };
             steps.extend([Step::Volumes { app: service.clone(), action }, Step::Start { service }]);
         }
         if state.live_release(&app).is_none_or(|live| live.number != self.to) {
@@ -71,25 +95,47 @@ impl DataRollback {
     }
 }
 
-fn has_failed(deployment: &Deployment) -> bool {
-    matches!(deployment.phase, Phase::Failed { .. })
-}
-
-/// That of the first later release that went live, or else of the last one that failed. The app may have run on for weeks after an earlier failure.
-fn restore_point(state: &State, app: &AppName, to: ReleaseNumber) -> Result<Timestamp, Rejected> {
-    let all = Vec::from_iter(state.deployments().filter(|row| row.app == *app));
-    if all.iter().all(|row| row.release > to) {
+/// The live release, unless a deployment is about to replace it.
+pub(super) fn settled_release(state: &State, app: &AppName) -> Result<ReleaseNumber, Rejected> {
+    let row = state.app_or_reject(app)?;
+    if let Some(deployment) = row.deployment {
         return Err(Rejected::conflict(format!(
-            "the cluster no longer knows the deployments that followed {to}; use `pontoon db restore --at` and `pontoon rollback`"
+            "{app} is being deployed ({deployment}); wait until that has ended, or cancel it"
         )));
     }
-    let later = || all.iter().filter(|row| row.release > to && row.restore_point.is_some());
-    let point = later().find(|row| !has_failed(row)).or_else(|| later().next_back()).and_then(|row| row.restore_point);
-    point.ok_or_else(|| {
-        Rejected::conflict(format!(
-            "no release command has run since {to}, so there is no restore point; leave out --with-data"
-        ))
-    })
+    Ok(row.live.ok_or_else(|| nothing_live(app))?.release)
+}
+
+/// A rollback must replace neither a newer release, nor the data that this has migrated. Other operations pass.
+pub(super) fn check_not_overtaken(state: &State, operation: &Operation) -> Result<(), Rejected> {
+    let (Kind::RollBackWithData, Some(app)) = (operation.plan.kind, &operation.plan.app) else { return Ok(()) };
+    let newest = state.app(app).and_then(|row| state.deployment(row.deployment.or(Some(row.live?.deployment))?));
+    let Some(newest) = newest else { return Ok(()) };
+    let is_own = operation.begun.iter().any(|begun| begun.deployments.contains(&newest.id));
+    let is_newer = match operation.based_on {
+        Some(release) => newest.release != release,
+        None => released::is_newer(newest, operation),
+    };
+    if is_own || !is_newer {
+        return Ok(());
+    }
+    Err(Rejected::conflict(format!("{app} has got the newer release {} meanwhile, which stays", newest.release)))
+}
+
+pub(super) fn what_is_left(state: &State, operation: &Operation, app: &AppName) -> String {
+    let restored = operation.taken().filter(|(_, begun)| matches!(begun.result, Some(StepResult::Replaced(_))));
+    let names = Vec::from_iter(restored.filter_map(|(step, _)| step.app().map(AppName::as_str))).join(", ");
+    if names.is_empty() {
+        return format!("Neither {app} nor its data has gone back");
+    }
+    let rest = match operation.plan.steps.last() {
+        _ if check_not_overtaken(state, operation).is_err() => {
+            "; if the newer release has migrated before that, deploy it again".to_owned()
+        }
+        Some(Step::RollBack { to, .. }) => format!("; `pontoon rollback {to} --app {app}` takes the code back, too"),
+        _ => String::new(),
+    };
+    format!("Only the data of {names} has gone back{rest}")
 }
 
 fn base_for(state: &State, service: &AppName, at: Timestamp) -> Result<u32, Rejected> {

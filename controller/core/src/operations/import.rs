@@ -3,8 +3,24 @@
 //!
 //! The scripts are not part of the recipes, because services of released versions import dumps too.
 
-use pontoon_model::TransferCommand;
-use pontoon_model::operations::ImportSource;
+use pontoon_model::operations::{Begun, ImportSource, StepResult};
+use pontoon_model::{AppName, Exit, Servo, Timestamp, TransferCommand};
+
+use crate::state::State;
+
+pub(super) fn servo_of<'a>(state: &'a State, service: &AppName, begun: &Begun) -> Option<&'a Servo> {
+    let id = begun.servo?;
+    state.servo(id).map(|servo| &**servo).or_else(|| state.ended_one_off(service, id))
+}
+
+/// Where the replaced data is, from a line `KEY=VALUE` of `transfer.sh`. Services of released versions print none.
+pub(super) fn result(exit: &Exit) -> Option<StepResult> {
+    exit.last_lines.iter().rev().find_map(|line| match line.trim().split_once('=')? {
+        ("replaced_at", millis) => Some(StepResult::ReplacedAt(Timestamp(millis.parse().ok()?))),
+        ("replaced_into", StepResult::DUMP) => Some(StepResult::ReplacedIntoDump),
+        _ => None,
+    })
+}
 
 /// What the one-off runs.
 pub(super) fn loader(source: &ImportSource, replace: bool) -> String {

@@ -6,10 +6,13 @@
 mod apply;
 pub(crate) mod commands;
 pub mod data_rollback;
+mod exclusion;
 pub mod image_update;
 pub mod import;
 mod next;
+mod released;
 pub mod rescue;
+pub mod restore_points;
 mod returning;
 pub mod steps;
 mod troubles;
@@ -23,6 +26,7 @@ use crate::planner::PlanInput;
 use crate::state::State;
 
 pub use next::{Next, next};
+pub use released::storable;
 pub use troubles::Troubles;
 
 /// Something that the leader should be doing now. It stops doing what [`jobs`] no longer lists.

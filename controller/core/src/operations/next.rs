@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_model::operations::{Backup, Begun, ImportSource, Operation, Step, Stop};
+use pontoon_model::operations::{Backup, Begun, Cause, ImportSource, Operation, Step, Stop};
 use pontoon_model::{
-    AppName, Build, BuildId, BuildOutcome, BuildState, Deployment, EndedTask, HostState, Phase, ProjectName,
-    RecoveryTarget, ServiceSettings, Servo, ServoId, ServoStatus, StepState, Timestamp, TransferCommand, VolumeAction,
+    AppName, Build, BuildId, BuildOutcome, BuildState, Deployment, HostState, Phase, ProjectName, RecoveryTarget,
+    ServiceSettings, Servo, ServoId, ServoStatus, StepState, TaskError, Timestamp, TransferCommand, VolumeAction,
 };
 
 use super::commands::{Advance, StepCommand};
-use super::{image_update, import, rescue, returning};
+use super::{data_rollback, image_update, import, rescue, returning, storable};
 use crate::apps::commands::{ChangeEnv, RunOneOff};
 use crate::apps::commands::{Rollback, RollbackFiles};
 use crate::data::commands::StartVolumeTask;
@@ -52,18 +52,25 @@ pub(super) fn wait(what: impl Into<String>) -> Next {
     Next::Wait(what.into())
 }
 
-pub(super) fn fail(reason: impl Into<String>) -> Next {
-    Next::Advance(Advance::Stop(Stop::failed(reason)))
+pub(super) fn fail(cause: Cause, reason: impl Into<String>) -> Next {
+    Next::Advance(Advance::Stop(Stop::because(cause, reason)))
 }
 
-fn fail_with_output(reason: String, last_lines: &[String]) -> Next {
-    Next::Advance(Advance::Stop(Stop::Failed { reason, last_lines: last_lines.to_vec() }))
+fn fail_with_output(cause: Cause, reason: String, last_lines: &[String]) -> Next {
+    Next::Advance(Advance::Stop(Stop::Failed { reason, last_lines: last_lines.to_vec(), cause }))
 }
 
 pub fn next(state: &State, operation: &Operation, input: &PlanInput) -> Next {
+    match due(state, operation, input) {
+        Next::Advance(Advance::Stop(stop)) => Next::Advance(Advance::Stop(storable(state, stop))),
+        next => next,
+    }
+}
+
+fn due(state: &State, operation: &Operation, input: &PlanInput) -> Next {
     let Some(step) = operation.current() else { return wait("it has ended") };
     if let Some(why) = &operation.interrupted {
-        return fail(why);
+        return fail(Cause::Gone, why);
     }
     // The time without a leader does not count.
     let waited = input.now.since(operation.since.max(input.leader_since));
@@ -71,21 +78,29 @@ pub fn next(state: &State, operation: &Operation, input: &PlanInput) -> Next {
         None => begin(state, operation, step),
         Some(begun) => follow(state, operation, step, begun, input.now, waited),
     };
+    if next != COMPLETE
+        && let Err(overtaken) = data_rollback::check_not_overtaken(state, operation)
+    {
+        return fail(Cause::Overtaken, overtaken.message);
+    }
     match (&next, time_limit(step)) {
         (Next::Advance(_), _) | (_, None) => next,
         (_, Some(limit)) if waited < limit => next,
         (Next::Wait(what) | Next::Trouble(what), Some(limit)) => {
-            fail(format!("{step} took over {} minutes: {what}", limit.as_secs() / 60))
+            fail(Cause::Timeout, format!("{step} took over {} minutes: {what}", limit.as_secs() / 60))
         }
-        (_, Some(limit)) => fail(format!("{step} took over {} minutes; see the leader's log", limit.as_secs() / 60)),
+        (_, Some(limit)) => {
+            fail(Cause::Timeout, format!("{step} took over {} minutes; see the leader's log", limit.as_secs() / 60))
+        }
     }
 }
 
 /// Whether only the record is missing that its last step is complete.
 pub(super) fn has_succeeded(state: &State, operation: &Operation) -> bool {
     let now = state.time();
+    let next = next(state, operation, &PlanInput { now, leader_since: now });
     operation.step + 1 == operation.plan.steps.len()
-        && next(state, operation, &PlanInput { now, leader_since: now }) == COMPLETE
+        && matches!(next, Next::Advance(Advance::Complete | Advance::Finish(_)))
 }
 
 /// `None` for what has limits of its own.
@@ -128,10 +143,10 @@ fn begin(state: &State, operation: &Operation, step: &Step) -> Next {
         Step::BackUp { service } if archived_state(state, service).is_some() => begin_with([]),
         Step::BackUp { service } => begin_task(state, state.data_owner(service), VolumeAction::Snapshot),
         Step::PullImage { app } => image_update::begin_pull(state, app),
-        Step::DeployImage { app } => image_update::begin_deploy(operation, app),
+        Step::DeployImage { app } => image_update::begin_deploy(state, operation, app),
         Step::Restore { service, from, backup, host } => {
             let Some(Backup { snapshot, until }) = backup.or_else(|| newest_state(state, from)) else {
-                return fail(format!("{from} has no backup"));
+                return fail(Cause::Data, format!("{from} has no backup"));
             };
             begin_task(
                 state,
@@ -154,7 +169,7 @@ fn begin(state: &State, operation: &Operation, step: &Step) -> Next {
         // The first step has taken them out of the trash.
         Step::Undelete { .. } if operation.step > 0 => begin_with([]),
         Step::CopyProject { .. } | Step::DeployProject { .. } | Step::Undelete { .. } => {
-            fail("it was started without its commands")
+            fail(Cause::Refused, "it was started without its commands")
         }
     }
 }
@@ -189,23 +204,23 @@ fn follow(state: &State, operation: &Operation, step: &Step, begun: &Begun, now:
         },
         Step::Update { .. } => match begun.build.and_then(|id| state.build(id)) {
             Some(build) => follow_build(state, build),
-            None => fail("its build was removed"),
+            None => fail(Cause::Gone, "its build was removed"),
         },
         Step::Replicate { service } => follow_replicas(state, service),
         Step::BackUp { service } => {
             follow_task(state, state.data_owner(service), begun).unwrap_or_else(|| match newest_state(state, service) {
                 Some(Backup { until: Some(_), .. }) => COMPLETE,
-                _ => fail(format!("{service} has stopped archiving its WAL")),
+                _ => fail(Cause::Data, format!("{service} has stopped archiving its WAL")),
             })
         }
         Step::Restore { service: app, .. } => {
-            follow_task(state, app, begun).unwrap_or_else(|| fail("its task is gone"))
+            follow_task(state, app, begun).unwrap_or_else(|| fail(Cause::Gone, "its task is gone"))
         }
         // A scheduled snapshot gives way to any other task, and leaves no record.
         Step::Volumes { app, .. } => {
             follow_task(state, app, begun).unwrap_or(Next::Advance(Advance::Stop(Stop::Cancelled)))
         }
-        Step::PullImage { app } => image_update::follow_pull(state, app, begun),
+        Step::PullImage { app } => image_update::follow_pull(state, operation, app, begun),
         Step::DeployImage { app } => image_update::follow_deploy(state, operation, app, begun, now),
         Step::Start { service } => follow_start(state, service),
         Step::Link { .. } | Step::AddPassword { .. } | Step::RevokePassword { .. } | Step::RollBack { .. } => {
@@ -236,11 +251,11 @@ pub(super) fn follow_build(state: &State, build: &Build) -> Next {
         BuildState::Queued => wait("the build is waiting for a host"),
         BuildState::Running { .. } => wait("building"),
         BuildState::Ended { outcome: BuildOutcome::Failed { reason, last_lines }, .. } => {
-            fail_with_output(format!("the build of {} failed: {reason}", build.app), last_lines)
+            fail_with_output(Cause::Build, format!("the build of {} failed: {reason}", build.app), last_lines)
         }
         BuildState::Ended { .. } => match deployment_of_build(state, &build.app, build.id) {
             Some(deployment) => follow_deployment(deployment),
-            None => fail("its deployment was removed"),
+            None => fail(Cause::Gone, "its deployment was removed"),
         },
     }
 }
@@ -248,7 +263,7 @@ pub(super) fn follow_build(state: &State, build: &Build) -> Next {
 fn follow_deployment(Deployment { app, release, phase, .. }: &Deployment) -> Next {
     match phase {
         Phase::Failed { reason, last_lines, .. } => {
-            fail_with_output(format!("the deployment of {app} {release} failed: {reason}"), last_lines)
+            fail_with_output(Cause::Start, format!("the deployment of {app} {release} failed: {reason}"), last_lines)
         }
         phase if phase.is_over() => COMPLETE,
         phase => wait(format!("{app} {release} is {phase}")),
@@ -278,10 +293,10 @@ fn follow_task(state: &State, app: &AppName, begun: &Begun) -> Option<Next> {
         return Some(wait(if task.halted { format!("{}; {app} is stopped", task.action) } else { task.progress() }));
     }
     let ended = copies.ended.iter().find(|task| task.id == begun.index)?;
-    Some(match ended.error.as_deref() {
+    Some(match &ended.error {
         None => COMPLETE,
-        Some(EndedTask::CANCELLED) => Next::Advance(Advance::Stop(Stop::Cancelled)),
-        Some(error) => fail(format!("{} failed: {error}", ended.action)),
+        Some(TaskError::Cancelled) => Next::Advance(Advance::Stop(Stop::Cancelled)),
+        Some(error) => fail(Cause::Data, format!("{} failed: {error}", ended.action)),
     })
 }
 
@@ -289,7 +304,7 @@ fn follow_start(state: &State, service: &AppName) -> Next {
     match state.server_of(service).map(|servo| &servo.status) {
         Some(status) if status.is_up() => COMPLETE,
         Some(ServoStatus::Exited(exit)) => {
-            fail_with_output(format!("{service} does not start: it {exit}"), &exit.last_lines)
+            fail_with_output(Cause::Start, format!("{service} does not start: it {exit}"), &exit.last_lines)
         }
         _ => wait("waiting for its servo"),
     }
@@ -317,7 +332,7 @@ fn follow_replicas(state: &State, service: &AppName) -> Next {
             None => format!("no host has its replica; see `pontoon volume show --app {service}`"),
         }
     } else {
-        return fail(format!("somebody has made {service} a single server again"));
+        return fail(Cause::Overtaken, format!("somebody has made {service} a single server again"));
     };
     Next::Trouble(trouble)
 }
@@ -331,7 +346,7 @@ fn follow_old_servos(state: &State, service: &AppName, waited: Duration) -> Next
         return wait(format!("{what}, until its last requests and WebSockets have ended"));
     }
     let what = format!("{what}; stop it if it is a preview, canary or one-off");
-    if waited < OLD_SERVO_PATIENCE { wait(what) } else { fail(what) }
+    if waited < OLD_SERVO_PATIENCE { wait(what) } else { fail(Cause::Timeout, what) }
 }
 
 /// Draining servos, previews and one-offs can still open connections with it.
@@ -349,19 +364,23 @@ fn servos_with_old_password<'a>(state: &'a State, service: &'a AppName) -> impl 
 }
 
 fn follow_import(state: &State, service: &AppName, source: &ImportSource, begun: &Begun) -> Next {
-    let find = |id| state.servo(id).map(Arc::as_ref).or_else(|| state.ended_one_off(service, id));
-    let Some(servo) = begun.servo.and_then(find) else { return fail("the servo that loads the dump is gone") };
+    let Some(servo) = import::servo_of(state, service, begun) else {
+        return fail(Cause::Gone, "the servo that loads the dump is gone");
+    };
     match (&servo.last_exit, source) {
         (Some(exit), _) if exit.code == 0 => COMPLETE,
-        (Some(exit), _) if exit.code == i32::from(TransferCommand::OUT_OF_MEMORY) => {
-            fail(format!("it ran out of memory; add some with `pontoon scale --memory SIZE --app {service}`"))
-        }
-        (Some(exit), _) if exit.code < 0 => fail(format!("its servo has not run: {exit}")),
-        (Some(exit), _) => {
-            fail_with_output(format!("the dump was not loaded (exit code {})", exit.code), &exit.last_lines)
-        }
-        _ if state.host_is(&servo.host, HostState::Lost) => fail(format!("{} is lost", servo.host)),
-        _ if state.servo(servo.id).is_none() => fail(format!("{} was stopped", servo.id)),
+        (Some(exit), _) if exit.code == i32::from(TransferCommand::OUT_OF_MEMORY) => fail(
+            Cause::Data,
+            format!("it ran out of memory; add some with `pontoon scale --memory SIZE --app {service}`"),
+        ),
+        (Some(exit), _) if exit.code < 0 => fail(Cause::Data, format!("its servo has not run: {exit}")),
+        (Some(exit), _) => fail_with_output(
+            Cause::Data,
+            format!("the dump was not loaded (exit code {})", exit.code),
+            &exit.last_lines,
+        ),
+        _ if state.host_is(&servo.host, HostState::Lost) => fail(Cause::Gone, format!("{} is lost", servo.host)),
+        _ if state.servo(servo.id).is_none() => fail(Cause::Gone, format!("{} was stopped", servo.id)),
         _ if !servo.status.is_up() => wait(format!("starting {} on {}", servo.id, servo.host)),
         (None, ImportSource::Service(from)) => Next::Pipe { from: from.clone(), to: servo.id },
         (None, ImportSource::Dump | ImportSource::Url) => wait("loading"),
@@ -371,7 +390,10 @@ fn follow_import(state: &State, service: &AppName, source: &ImportSource, begun:
 fn follow_project(state: &State, project: &ProjectName, begun: &Begun) -> Next {
     let deploy = state.project(project).and_then(|row| row.deploy.as_ref());
     let Some(deploy) = deploy.filter(|deploy| deploy.id == begun.index) else {
-        return fail(format!("{project} was destroyed or deployed again before its outcome was recorded"));
+        return fail(
+            Cause::Overtaken,
+            format!("{project} was destroyed or deployed again before its outcome was recorded"),
+        );
     };
     let active = deploy.steps.iter().filter_map(|(service, step)| match step.state {
         StepState::Building => Some(format!("{service} is building")),
@@ -386,7 +408,7 @@ fn follow_project(state: &State, project: &ProjectName, begun: &Begun) -> Next {
         _ => None,
     }));
     if !failures.is_empty() {
-        fail(failures.join("; "))
+        fail(Cause::Start, failures.join("; "))
     } else if deploy.steps.values().all(|step| step.state.has_succeeded()) {
         COMPLETE
     } else {

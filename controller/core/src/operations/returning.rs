@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pontoon_model::operations::Cause;
 use pontoon_model::{App, Servo, ServoStatus};
 
 use super::next::{COMPLETE, Next, fail, wait};
@@ -27,7 +28,7 @@ pub(super) fn follow(state: &State, apps: &[&App], since: u64, waited: Duration)
     if failures.is_empty() {
         COMPLETE
     } else if down.is_empty() {
-        fail(failures.join(". "))
+        fail(Cause::Data, failures.join(". "))
     } else {
         Next::Trouble(failures.join(". "))
     }
@@ -40,7 +41,7 @@ pub(super) fn follow_undeleted(state: &State, apps: &[&App], since: u64, waited:
     }
     for row in apps.iter().filter_map(|app| state.newest_over(&app.name)).filter(|row| row.version > since) {
         if let pontoon_model::Phase::Failed { reason, .. } = &row.phase {
-            return fail(format!("the deployment of {} failed: {reason}", row.app));
+            return fail(Cause::Start, format!("the deployment of {} failed: {reason}", row.app));
         }
     }
     if apps.iter().any(|app| is_down(state, app)) { follow(state, apps, since, waited) } else { COMPLETE }

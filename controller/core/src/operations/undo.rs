@@ -2,10 +2,10 @@
 
 use pontoon_model::operations::drill::Drill;
 use pontoon_model::operations::{Begun, Kind, Operation, Plan, Step, Stop};
-use pontoon_model::{AppName, EndedTask};
+use pontoon_model::{AppName, TaskError};
 
-use super::image_update;
 use super::next::deployment_of_build;
+use super::{data_rollback, image_update};
 use crate::apps::commands::{CancelDeployment, DestroyApp, EndOneOff};
 use crate::builds::commands::CancelBuild;
 use crate::outcome::Rejected;
@@ -18,9 +18,7 @@ impl State {
         if let Some(begun) = operation.current_begun() {
             self.stop_step(&step, begun);
         }
-        if let Some(app) = operation.plan.app.as_ref().filter(|_| operation.plan.kind == Kind::UpdateImage) {
-            image_update::remove_unused_release(self, &operation, app);
-        }
+        image_update::remove_unused_releases(self, &operation);
         let left = match self.without_created(&operation.plan, &step) {
             Some(undone) => {
                 self.adopt(undone);
@@ -67,7 +65,7 @@ impl State {
 
     fn cancel_task(&mut self, owner: &AppName, id: u64) {
         if self.volume_task(owner).is_some_and(|task| task.id == id) {
-            self.end_volume_task(owner, Some(EndedTask::CANCELLED.to_owned()));
+            self.end_volume_task(owner, Some(TaskError::Cancelled.into()));
         }
     }
 
@@ -147,6 +145,9 @@ fn what_is_left(state: &State, operation: &Operation, step: &Step) -> Option<Str
             true => format!("{app} is ready, and attached to {user}"),
             false => format!("{app} is ready, but not attached; `pontoon db attach {app} --app {user}` tries again"),
         },
+        (Kind::RollBackWithData, _) if operation.based_on.is_some() => {
+            data_rollback::what_is_left(state, operation, app)
+        }
         (Kind::RollBackWithData, Step::Volumes { app: service, .. }) => {
             format!(
                 "{app} has its release, and {service} its data; databases before it in `pontoon operation show` have gone back"

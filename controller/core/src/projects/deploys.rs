@@ -119,7 +119,13 @@ impl State {
             self.permit_links_with(app);
         }
         let deployed = project.services.get(service).and_then(|known| known.deployed.clone());
-        let joined = ProjectService { app: app.clone(), aliases: plan.aliases.clone(), is_managed, deployed };
+        let needs = match &plan.action {
+            ServiceAction::Deploy(both) | ServiceAction::Reconfigure(both) if self.has_step_results() => {
+                both.1.needs.keys().cloned().collect()
+            }
+            _ => project.services.get(service).map(|known| known.needs.clone()).unwrap_or_default(),
+        };
+        let joined = ProjectService { app: app.clone(), aliases: plan.aliases.clone(), is_managed, deployed, needs };
         self.change_project(name, |project| drop(project.services.insert(service.to_owned(), joined)));
         Ok(())
     }

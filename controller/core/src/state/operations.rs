@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pontoon_model::SiteName;
-use pontoon_model::operations::{Author, Kind, Operation, Outcome, Stop};
+use pontoon_model::operations::{Author, Kind, Operation, Outcome, StepResult, Stop};
 use pontoon_model::{AppName, OperationId};
 
 use super::State;
@@ -54,6 +54,25 @@ impl State {
             self.touch_plan();
         }
         self.operations.insert(operation.id, Arc::new(operation));
+    }
+
+    pub(crate) fn has_step_results(&self) -> bool {
+        self.feature_level() >= crate::level::STEP_RESULTS
+    }
+
+    /// Gives the result of a volume task to the step that has started it.
+    pub(crate) fn note_task_result(&mut self, owner: &AppName, task: u64, result: StepResult) {
+        if !self.has_step_results() {
+            return;
+        }
+        let has_started_it = |operation: &&Arc<Operation>| {
+            operation.current().and_then(|step| step.app()).is_some_and(|app| self.data_owner(app) == owner)
+                && operation.current_begun().is_some_and(|begun| begun.reverted.unwrap_or(begun.index) == task)
+        };
+        let Some(operation) = self.running_operations().find(has_started_it) else { return };
+        let mut operation = Operation::clone(operation);
+        operation.begun[operation.step].result = Some(result);
+        self.put_operation(operation);
     }
 
     pub(crate) fn end_operation(&mut self, mut operation: Operation, stop: Option<Stop>, left: Option<String>) {

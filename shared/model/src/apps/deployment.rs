@@ -26,9 +26,17 @@ pub struct Deployment {
     pub restore_point: Option<Timestamp>,
     #[since(6)]
     pub base_images: BaseImages,
+    /// The deployment that started before this one had gone live.
+    #[since(7)]
+    pub superseded_by: Option<DeploymentId>,
 }
 
 impl Deployment {
+    pub fn is_superseded(&self) -> bool {
+        self.superseded_by.is_some()
+            || matches!(&self.phase, Phase::Failed { reason, .. } if crate::legacy::says_superseded(reason))
+    }
+
     /// See [`crate::ServoSpec::base_image_of`].
     pub fn base_image_of(&self) -> Timestamp {
         match self.base_images {
@@ -114,17 +122,10 @@ pub enum Phase {
     },
 }
 
-/// The stored phase has no field for this, only the start of its reason.
-const SUPERSEDED: &str = "a newer deployment";
-
 impl Phase {
     /// The end of a deployment that had not gone live when `by` started.
     pub fn superseded(at: Timestamp, by: DeploymentId) -> Self {
-        Self::Failed { at, reason: format!("{SUPERSEDED} ({by}) took its place"), last_lines: Vec::new() }
-    }
-
-    pub fn is_superseded(&self) -> bool {
-        matches!(self, Self::Failed { reason, .. } if reason.starts_with(SUPERSEDED))
+        Self::Failed { at, reason: format!("a newer deployment ({by}) took its place"), last_lines: Vec::new() }
     }
 
     /// Whether nothing more will happen.

@@ -246,6 +246,9 @@ pub struct Leftover {
     /// Set if these files had gone back in time: the app continued on its copy of this time instead.
     #[since(7)]
     pub replaced_by_copy_of: Option<Timestamp>,
+    /// Set if these files were a volume until other data replaced it.
+    #[since(7)]
+    pub saved_as: Option<crate::SavedAs>,
 }
 
 /// What a task does with the volumes of an app.
@@ -365,12 +368,8 @@ pub struct EndedTask {
     pub id: u64,
     pub action: VolumeAction,
     pub at: Timestamp,
-    pub error: Option<String>,
-}
-
-impl EndedTask {
-    /// The error of a task that somebody has cancelled. The released format has no field for that.
-    pub const CANCELLED: &str = "it was cancelled";
+    #[schemars(with = "Option<String>")]
+    pub error: Option<crate::TaskError>,
 }
 
 /// The copies of an app's volumes. They are kept when the app is destroyed.

@@ -23,3 +23,8 @@ pub(crate) fn version_at(field_levels: &[u32], level: u32) -> u16 {
 pub(crate) fn level_of_version(field_levels: &[u32], version: u16) -> Option<u32> {
     (1..=LEVEL).rev().find(|level| version_at(field_levels, *level) == version)
 }
+
+/// Up to level 6, only the reason of a failed deployment says that another has superseded it.
+pub fn says_superseded(reason: &str) -> bool {
+    reason.starts_with("a newer deployment")
+}

@@ -2,16 +2,18 @@
 
 pub mod drill;
 pub mod rescue;
+mod result;
 mod step;
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::SiteName;
 use crate::accounts::Email;
 use crate::{AppName, BuildId, DeploymentId, OperationId, ProjectName, Scope, ServoId, Timestamp, TokenId, wire};
+use crate::{ReleaseNumber, SiteName};
 
+pub use result::{Cause, StepResult};
 pub use step::{Backup, ImportSource, ServiceUpdate, Step};
 
 #[wire(kind = 91, level = 6)]
@@ -34,6 +36,9 @@ pub struct Operation {
     /// The id of [`Plan::project`].
     #[since(7)]
     pub owner: Option<crate::ProjectId>,
+    /// The release that was live when a rollback with data started. Any other one stops it.
+    #[since(7)]
+    pub based_on: Option<ReleaseNumber>,
 }
 
 /// What an operation is to do. It is fixed at the start.
@@ -82,6 +87,7 @@ pub enum Author {
 }
 
 /// What the commands of a step have started.
+#[wire]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Begun {
     /// Raft index of their entry, which is the id of a volume task or of a project's deploy.
@@ -92,6 +98,8 @@ pub struct Begun {
     /// Raft index of the commands that revert the step after its failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverted: Option<u64>,
+    #[since(7)]
+    pub result: Option<StepResult>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,16 +112,26 @@ pub struct Outcome {
 }
 
 /// Why an operation ends before its last step is complete.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stop {
-    Failed { reason: String, last_lines: Vec<String> },
+    Failed {
+        reason: String,
+        last_lines: Vec<String>,
+        #[since(7)]
+        cause: Cause,
+    },
     Cancelled,
 }
 
 impl Stop {
     pub fn failed(reason: impl Into<String>) -> Self {
-        Self::Failed { reason: reason.into(), last_lines: Vec::new() }
+        Self::because(Cause::Other, reason)
+    }
+
+    pub fn because(cause: Cause, reason: impl Into<String>) -> Self {
+        Self::Failed { reason: reason.into(), last_lines: Vec::new(), cause }
     }
 }
 
@@ -126,6 +144,11 @@ impl Operation {
     /// How it has ended, if it is a drill of `site`.
     pub fn outcome_of_drill(&self, site: &SiteName) -> Option<&Outcome> {
         self.plan.drill().filter(|drill| drill.site == *site).and(self.outcome.as_ref())
+    }
+
+    /// The steps that have begun, each with what it has started.
+    pub fn taken(&self) -> impl Iterator<Item = (&Step, &Begun)> {
+        self.plan.steps.iter().zip(&self.begun)
     }
 
     /// `None` until the current step has begun.

@@ -110,7 +110,7 @@ pub enum Step {
     PullImage {
         app: AppName,
     },
-    /// Deploys what [`Self::PullImage`] has built. If that never becomes healthy, the snapshot of the step before is restored.
+    /// Deploys what [`Self::PullImage`] has built. If that never becomes healthy, the snapshot may be restored.
     DeployImage {
         app: AppName,
     },

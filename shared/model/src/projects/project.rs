@@ -138,6 +138,7 @@ impl Project {
     }
 }
 
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProjectService {
     pub app: AppName,
@@ -147,6 +148,9 @@ pub struct ProjectService {
     pub is_managed: bool,
     /// `None` until a deploy of the project has succeeded for it.
     pub deployed: Option<Deployed>,
+    /// The services under its `depends_on`, as of the last deploy that changed it.
+    #[since(7)]
+    pub needs: BTreeSet<String>,
 }
 
 /// What the next deploy of a service is compared with.

@@ -134,6 +134,7 @@ impl State {
             delete_at,
             has_writes_after: None,
             replaced_by_copy_of: None,
+            saved_as: None,
         };
         self.change_copies(app, |copies| copies.leftovers.push(leftover));
     }

@@ -3,6 +3,7 @@
 mod apply;
 pub mod disk_use;
 pub mod dumps;
+mod replaced;
 mod service_setup;
 mod snapshots;
 mod tasks;

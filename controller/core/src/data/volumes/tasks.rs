@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use pontoon_model::operations::StepResult;
 use pontoon_model::{
     AppName, Architecture, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, RecoveryTarget,
     Scale, ServiceSettings, Servo, Takeover, Volume, VolumeAction, VolumeTask, VolumesRow,
@@ -112,8 +113,12 @@ impl State {
                 return Ok(VolumeAction::Move { to: Some(volumes::new_host(self, app, to.as_ref())?) });
             }
             VolumeAction::Restore { snapshot, to, until, from } => {
-                self.check_snapshot(app, from.as_ref().unwrap_or(app), *snapshot, *until)?;
-                let architecture = self.architecture_of(from.as_ref().unwrap_or(app), *snapshot);
+                let source = from.as_ref().unwrap_or(app);
+                let replaced = self.replaced_volumes(source, *snapshot);
+                if replaced.is_none() {
+                    self.check_snapshot(app, source, *snapshot, *until)?;
+                }
+                let architecture = self.architecture_of(source, *snapshot);
                 let suits = |host: &HostName| {
                     let own = self.host(host).and_then(|host| host.facts.architecture.as_ref());
                     !self.is_left(host) && architecture.is_none_or(|wanted| own == Some(wanted))
@@ -121,6 +126,9 @@ impl State {
                 let current = self.readable_volumes(app).ok().map(|row| row.host.clone());
                 let stays = current.filter(|host| to.as_ref().map_or(suits(host), |to| to == host));
                 let to = stays.map_or_else(|| volumes::new_host_for(self, app, to.as_ref(), architecture), Ok)?;
+                if let Some(replaced) = replaced {
+                    self.check_replaced(app, source, &replaced, *until, &to)?;
+                }
                 return Ok(VolumeAction::Restore {
                     snapshot: *snapshot,
                     to: Some(to),
@@ -153,6 +161,9 @@ impl State {
 
     /// Snapshots from before feature level 6 do not record it, and were most likely taken where the volumes are.
     pub(crate) fn architecture_of(&self, app: &AppName, number: u32) -> Option<&Architecture> {
+        if let Some(replaced) = self.replaced_volumes(app, number) {
+            return volumes::data_architecture(self, app).and(self.host(&replaced.host)?.facts.architecture.as_ref());
+        }
         let snapshot = self.copies_of(app)?.snapshot(number)?;
         let has_files = snapshot.dump_of.is_none() || snapshot.base.is_some();
         snapshot.architecture.as_ref().or_else(|| volumes::data_architecture(self, app).filter(|_| has_files))
@@ -251,15 +262,8 @@ impl State {
             )));
         }
         if source != app {
-            let apps = self.apps_of_owner(app);
-            apps.iter().try_for_each(|app| self.app_or_reject(app).map(drop))?;
-            let is_new = apps.iter().all(|app| self.live_release(app).is_none());
-            let uses = |name: &String| is_new || self.mounts_volume(app, name);
-            if let Some(name) = snapshot.volumes.iter().find(|name| snapshot.dump_of.is_none() && !uses(name)) {
-                return Err(Rejected::conflict(format!(
-                    "the snapshot has the volume {name}, which {app} does not use; add it to [volumes] in its pontoon.toml"
-                )));
-            }
+            let files = if snapshot.dump_of.is_none() { &snapshot.volumes } else { &BTreeSet::new() };
+            self.check_mounts(app, files)?;
         }
         if until == Some(RecoveryTarget::Latest) && self.serial_of(&snapshot.location.place).is_newer {
             return Err(Rejected::conflict(format!(
@@ -268,11 +272,7 @@ impl State {
             )));
         }
         until.map_or(Ok(()), |target| self.check_target(source, snapshot, target))?;
-        if let Some(primary) = self.primary_of(app) {
-            return Err(Rejected::conflict(format!(
-                "{app} is a standby and gets its data from {primary}; restore that instead"
-            )));
-        }
+        self.check_not_standby(app)?;
         let service = self.live_release(app).and_then(|release| release.settings.service.as_ref());
         match &snapshot.dump_of {
             Some(kind) if service.is_none_or(|service| service.kind != *kind) => Err(Rejected::conflict(format!(
@@ -285,6 +285,22 @@ impl State {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Whether `app` has a use for these volumes of another app.
+    pub(super) fn check_mounts(&self, app: &AppName, volumes: &BTreeSet<String>) -> Result<(), Rejected> {
+        let apps = self.apps_of_owner(app);
+        apps.iter().try_for_each(|app| self.app_or_reject(app).map(drop))?;
+        let is_new = apps.iter().all(|app| self.live_release(app).is_none());
+        let Some(name) = volumes.iter().find(|name| !is_new && !self.mounts_volume(app, name)) else { return Ok(()) };
+        Err(Rejected::conflict(format!(
+            "the snapshot has the volume {name}, which {app} does not use; add it to [volumes] in its pontoon.toml"
+        )))
+    }
+
+    pub(super) fn check_not_standby(&self, app: &AppName) -> Result<(), Rejected> {
+        let Some(primary) = self.primary_of(app) else { return Ok(()) };
+        Err(Rejected::conflict(format!("{app} is a standby and gets its data from {primary}; restore that instead")))
     }
 
     pub(crate) fn advance_volume_task(
@@ -303,7 +319,10 @@ impl State {
             TaskStep::Reserve(locations) => self.change_task(app, |task| task.scratch.extend(locations.clone())),
             TaskStep::Halt => self.halt(app),
             TaskStep::Load(host) => return self.start_loader(app, host),
-            TaskStep::Stored(snapshot) => self.keep_snapshot(app, &task, snapshot),
+            TaskStep::Stored(snapshot) => {
+                self.note_task_result(app, task.id, StepResult::Snapshot(self.next_snapshot_number(app)));
+                self.keep_snapshot(app, &task, snapshot);
+            }
             TaskStep::Copied(names) => self.switch_volumes(app, &task, names)?,
             TaskStep::Promoted => self.fail_over(app, &task)?,
             TaskStep::Fail(why) => self.end_volume_task(app, Some(why.clone())),
@@ -420,6 +439,12 @@ impl State {
         let known = self.copies_of(app).map_or(0, |copies| copies.leftovers.len());
         let were_older = self.older_volumes(app).is_some();
         self.set_aside(app, |name| moves || names.contains(name), &why, delete_at);
+        if let Some(old) = &old
+            && delete_at.is_none()
+            && self.has_step_results()
+        {
+            self.number_replaced(old, task.id);
+        }
         if were_older {
             let time = older_volumes::time_of_copy(self, app, &task.action);
             self.change_copies(app, |copies| {
@@ -478,7 +503,7 @@ impl State {
     pub(crate) fn end_volume_task(&mut self, app: &AppName, error: Option<String>) {
         let Some(VolumeTask { id, action, .. }) = self.volume_task(app).cloned() else { return };
         self.discard_attempt(app);
-        let ended = EndedTask { id, action, at: self.header.time, error };
+        let ended = EndedTask { id, action, at: self.header.time, error: error.map(Into::into) };
         self.change_copies(app, |copies| {
             copies.task = None;
             copies.ended.push(ended);

@@ -1,0 +1,253 @@
+//! The moments before the release commands of an app, and which of them a rollback with data means.
+
+use std::fmt;
+use std::time::Duration;
+
+use pontoon_model::operations::{Kind, Step};
+use pontoon_model::{
+    App, AppName, BuildId, Deployment, DeploymentId, Phase, RecoveryTarget, ReleaseNumber, ReleaseReason, Timestamp,
+    VolumeAction,
+};
+
+use crate::outcome::Rejected;
+use crate::state::State;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RestorePoint {
+    /// The deployment whose release command it precedes.
+    pub deployment: DeploymentId,
+    pub release: ReleaseNumber,
+    /// `None` if the cluster no longer has the release.
+    pub build: Option<BuildId>,
+    pub at: Timestamp,
+    /// The release that was live then.
+    pub before: ReleaseNumber,
+    occasion: Occasion,
+    is_undone: bool,
+}
+
+/// Why a release command has run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    Deploy,
+    FailedDeploy,
+    Preview,
+    /// Code that has had its deploy, as after a change of variables. It usually finds nothing to migrate.
+    Rerun,
+    /// Older code, which knows no new migration.
+    Rollback,
+}
+
+impl RestorePoint {
+    fn is_of_deploy(&self) -> bool {
+        matches!(self.occasion, Occasion::Deploy | Occasion::FailedDeploy)
+    }
+}
+
+impl fmt::Display for RestorePoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let build = self.build.map(|build| format!("build {build}, ")).unwrap_or_default();
+        let occasion = match self.occasion {
+            Occasion::Deploy => "which went live",
+            Occasion::FailedDeploy => "whose deploy failed",
+            Occasion::Preview => "a preview or canary",
+            Occasion::Rerun => "released again",
+            Occasion::Rollback => "a rollback",
+        };
+        write!(f, "the release command of {} ({build}{occasion})", self.release)
+    }
+}
+
+pub(super) struct History<'a> {
+    state: &'a State,
+    app: &'a App,
+    live: ReleaseNumber,
+    /// Oldest first.
+    points: Vec<RestorePoint>,
+}
+
+impl<'a> History<'a> {
+    pub(super) fn of(state: &'a State, app: &'a App, live: ReleaseNumber) -> Self {
+        let mut history = Self { state, app, live, points: Vec::new() };
+        history.points = history.deployments().filter_map(|row| history.point_of(row)).collect();
+        history
+    }
+
+    fn deployments(&self) -> impl Iterator<Item = &Deployment> {
+        self.state.deployments().map(|row| &**row).filter(|row| row.app == self.app.name)
+    }
+
+    /// The first deploy has none, since there is no release to go back to.
+    fn point_of(&self, row: &Deployment) -> Option<RestorePoint> {
+        let (at, release, name) = (row.restore_point?, row.release, &self.app.name);
+        // A preview can go live after a newer release has.
+        let had_started = |earlier: &&ReleaseNumber| {
+            self.state.first_deployment_of(name, **earlier).is_none_or(|first| first.started_at <= at)
+        };
+        let before = *self.app.been_live.range(..release).rfind(had_started)?;
+        let code = self.code_of(release);
+        let occasion = if code < self.code_of(before) {
+            Occasion::Rollback
+        } else if code != release {
+            Occasion::Rerun
+        } else if matches!(row.phase, Phase::Failed { .. }) {
+            Occasion::FailedDeploy
+        } else if self.app.been_live.contains(&release) || self.state.release(name, release).is_none() {
+            Occasion::Deploy
+        } else {
+            Occasion::Preview
+        };
+        let build = match self.state.release(name, code).map(|row| &row.reason) {
+            Some(ReleaseReason::Deploy { build }) => Some(*build),
+            _ => None,
+        };
+        let is_undone = is_discarded(self.state, name, at);
+        Some(RestorePoint { deployment: row.id, release, build, at, before, occasion, is_undone })
+    }
+
+    /// The release that brought the code which `number` runs.
+    fn code_of(&self, number: ReleaseNumber) -> ReleaseNumber {
+        let Some(release) = self.state.release(&self.app.name, number) else { return number };
+        let copied = match release.reason {
+            ReleaseReason::Deploy { .. } => None,
+            ReleaseReason::Rollback { to } => Some(to),
+            ReleaseReason::Env { .. } | ReleaseReason::Replica => {
+                let earlier = self.state.releases(&self.app.name).filter(|other| other.number < number);
+                let same = earlier.filter(|other| other.bundle == release.bundle).map(|other| other.number);
+                same.max_by_key(|other| (self.app.been_live.contains(other), *other))
+            }
+        };
+        copied.map_or(number, |copied| self.code_of(copied))
+    }
+
+    /// The release for the data of `point`: `wanted`, or else the live one if that has the right code already.
+    pub(super) fn release_for(
+        &self,
+        point: &RestorePoint,
+        wanted: Option<ReleaseNumber>,
+    ) -> Result<ReleaseNumber, Rejected> {
+        let (code, live_code) = (self.code_of(point.before), self.code_of(self.live));
+        match wanted {
+            Some(to) if self.code_of(to) > code => Err(Rejected::conflict(format!(
+                "{to} is newer than the data before {point}; go back to {} instead",
+                point.before
+            ))),
+            Some(to) => Ok(to),
+            None if live_code < code || (live_code == code && point.occasion != Occasion::Rerun) => Ok(self.live),
+            None => Ok(point.before),
+        }
+    }
+
+    pub(super) fn find(&self, is_meant: impl Fn(&RestorePoint) -> bool) -> Result<RestorePoint, Rejected> {
+        let none = || self.refusal(&format!("{} has no such restore point", self.app.name), &self.points);
+        self.points.iter().copied().find(is_meant).ok_or_else(none)
+    }
+
+    /// The only point that a rollback can mean. Without `to`, it undoes the last deploy.
+    pub(super) fn only_candidate(&self, to: Option<ReleaseNumber>) -> Result<RestorePoint, Rejected> {
+        let mut candidates = match to {
+            Some(to) => self.candidates_for(to)?,
+            None => self.candidates_for_last_deploy(),
+        };
+        candidates.sort_by_key(|point| point.deployment);
+        candidates.dedup();
+        let (app, (undone, open)): (_, (Vec<_>, Vec<_>)) =
+            (&self.app.name, candidates.into_iter().partition(|point| point.is_undone));
+        match (&open[..], undone.last()) {
+            ([only], _) => Ok(*only),
+            ([], Some(last)) => Err(self.refusal(&format!("{last} has already been undone"), &self.points)),
+            ([], None) => {
+                let since = to.or(self.app.rolls_back_to()).unwrap_or(self.live);
+                let why = format!(
+                    "no release command has run since {since}, so there is no restore point; leave out --with-data"
+                );
+                Err(self.refusal(&why, &self.points))
+            }
+            _ => Err(self.refusal(&format!("several release commands may have changed the data of {app}"), &open)),
+        }
+    }
+
+    fn candidates_for_last_deploy(&self) -> Vec<RestorePoint> {
+        // A later deploy without a release command may be the hotfix.
+        let live_code = self.code_of(self.live);
+        let recent = self.points.iter().filter(|point| point.release >= live_code);
+        let last = recent.clone().rfind(|point| point.is_of_deploy());
+        let later = recent.filter(|point| last.is_none_or(|last| point.deployment > last.deployment));
+        let mut candidates = last.map(|last| self.attempts_on(last.before)).unwrap_or_default();
+        // The live code may be several deploys back.
+        candidates.extend(self.attempts_on(self.live));
+        candidates.extend(later.filter(|point| point.occasion != Occasion::Rollback));
+        candidates
+    }
+
+    fn candidates_for(&self, to: ReleaseNumber) -> Result<Vec<RestorePoint>, Rejected> {
+        if self.deployments().all(|row| row.release > to) {
+            let why = format!(
+                "the cluster no longer knows all deployments that followed {to}; use `pontoon db restore --at` and \
+                 `pontoon rollback`"
+            );
+            return Err(self.refusal(&why, &self.points));
+        }
+        let mut candidates = self.attempts_on(to);
+        if candidates.iter().any(|point| point.release > to) {
+            return Ok(candidates);
+        }
+        let later = self.points.iter().filter(|point| point.release > to && point.occasion != Occasion::Rollback);
+        match later.clone().find(|point| point.is_of_deploy()) {
+            Some(first) => candidates.extend(self.attempts_on(first.before)),
+            None => candidates.extend(later),
+        }
+        Ok(candidates)
+    }
+
+    /// The deploys that migrated while the code of `base` was live, and the previews of their sources.
+    fn attempts_on(&self, base: ReleaseNumber) -> Vec<RestorePoint> {
+        let code = self.code_of(base);
+        let all = self.points.iter().filter(|point| self.code_of(point.before) == code);
+        let source = |point: &RestorePoint| Some(self.state.build(point.build?)?.source.digest);
+        let deployed = Vec::from_iter(all.clone().filter(|point| point.is_of_deploy()).filter_map(source));
+        let is_attempt = |point: &&RestorePoint| match point.occasion {
+            Occasion::Deploy | Occasion::FailedDeploy => true,
+            Occasion::Preview => source(point).is_some_and(|source| deployed.contains(&source)),
+            Occasion::Rerun => self.code_of(point.release) != code,
+            Occasion::Rollback => false,
+        };
+        all.filter(is_attempt).copied().collect()
+    }
+
+    fn refusal(&self, why: &str, points: &[RestorePoint]) -> Rejected {
+        let mut text = format!("{why}. Nothing was changed");
+        if !points.is_empty() {
+            text += ". To go back to one of these, choose it with --before ID:";
+        }
+        for point in points {
+            let age = rounded(self.state.time().since(point.at));
+            text += &format!("\n  {}: before {point}, at least {age} ago", point.deployment);
+        }
+        Rejected::conflict(text)
+    }
+}
+
+/// Whether a rollback with data has discarded what was written at `time`.
+fn is_discarded(state: &State, app: &AppName, time: Timestamp) -> bool {
+    let goes_before = |step: &Step| match step {
+        Step::Volumes { action: VolumeAction::Restore { until: Some(RecoveryTarget::Time(to)), .. }, .. } => {
+            *to <= time
+        }
+        _ => false,
+    };
+    state.operations().any(|row| {
+        let has_succeeded = row.outcome.as_ref().is_some_and(|outcome| outcome.stop.is_none());
+        let is_rollback = row.plan.kind == Kind::RollBackWithData && row.plan.app.as_ref() == Some(app);
+        is_rollback && has_succeeded && time <= row.started_at && row.plan.steps.iter().any(goes_before)
+    })
+}
+
+fn rounded(age: Duration) -> String {
+    match age.as_secs() {
+        secs @ ..120 => format!("{secs} s"),
+        secs @ 120..7_200 => format!("{} minutes", secs / 60),
+        secs @ 7_200..172_800 => format!("{} hours", secs / 3_600),
+        secs => format!("{} days", secs / 86_400),
+    }
+}
