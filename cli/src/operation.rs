@@ -12,7 +12,7 @@ use pontoon_model::{BuildId, OperationId, ServoId};
 use crate::client::{Client, ClientError, released};
 use crate::follow::Follower;
 use crate::progress::Progress;
-use crate::wait;
+use crate::{output, wait};
 
 /// The answer to a request that starts an operation. Released controllers refuse most of them, in several ways.
 pub(crate) async fn accepted<T>(client: &Client, answer: Result<T, ClientError>) -> anyhow::Result<T> {
@@ -48,9 +48,16 @@ pub(crate) async fn show(client: &Client, id: OperationId) -> Result<Operation, 
 
 /// Like [`until_done`], but leaves Ctrl-C to the caller.
 pub(crate) async fn follow(client: &Client, id: OperationId) -> anyhow::Result<Operation> {
-    let mut printer = Printer { client, progress: Progress::start(), steps: 0, logs: BTreeSet::new(), last_line: None };
+    let mut printer = Printer {
+        client,
+        progress: Progress::start(),
+        steps: 0,
+        logs: BTreeSet::new(),
+        last_line: None,
+        warnings: BTreeSet::new(),
+    };
     loop {
-        let operation = show(client, id).await.with_context(|| format!("cannot follow {id}; {}", goes_on(id)))?;
+        let operation = show(client, id).await.map_err(|why| anyhow!("cannot follow {id}; {}: {why}", goes_on(id)))?;
         printer.print(&operation).await;
         match operation.state {
             OperationState::Running => tokio::time::sleep(wait::POLL).await,
@@ -71,7 +78,7 @@ pub(crate) fn failure(operation: &Operation) -> String {
         Some(error) => format!("{} failed: {error}", operation.title),
         None => format!("{} was cancelled", operation.title),
     };
-    Vec::from_iter([what].into_iter().chain(operation.left.clone())).join(". ")
+    Vec::from_iter([what].into_iter().chain(operation.left.clone()).chain(operation.undo.clone())).join(". ")
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,6 +95,8 @@ struct Printer<'a> {
     logs: BTreeSet<Log>,
     /// Of the logs, so that the last lines of a failure are not printed twice.
     last_line: Option<String>,
+    /// Those that have been printed.
+    warnings: BTreeSet<String>,
 }
 
 impl Printer<'_> {
@@ -106,6 +115,11 @@ impl Printer<'_> {
                 self.progress.now(progress);
             }
             self.print_log(step).await;
+        }
+        for warning in &operation.warnings {
+            if self.warnings.insert(warning.clone()) {
+                self.progress.line(&output::escaped(&format!("warning: {warning}")));
+            }
         }
     }
 

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use pontoon_api::observability::usage::UnkeptFiles;
 use pontoon_api::query::OutputQuery;
 use pontoon_api::states::{DeploymentState, ServoState};
 use pontoon_api::{App, Changed, Deployment, LogLine, Servo, call};
@@ -170,8 +171,16 @@ pub(crate) async fn change(
 /// The change is under way, so a failure to ask must not end the command.
 pub(crate) async fn warn_of_unkept_files(client: &Client, app: &AppName, progress: &Progress) {
     let usage = client.send(call::show_usage()).await.unwrap_or_default();
-    if let Some(text) = pontoon_api::observability::usage::UnkeptFiles::warning(&usage.unkept_files, app) {
+    if let Some(text) = UnkeptFiles::warning(&usage.unkept_files, app) {
         progress.line(&output::escaped(&format!("warning: {text}")));
+    }
+}
+
+/// The same before a change that replaces the servos of these apps.
+pub(crate) async fn warn_before_restart(client: &Client, apps: &[AppName]) {
+    let usage = client.send(call::show_usage()).await.unwrap_or_default();
+    for text in apps.iter().filter_map(|app| UnkeptFiles::warning(&usage.unkept_files, app)) {
+        output::note(&format!("warning: {text}"));
     }
 }
 
@@ -243,9 +252,7 @@ pub(crate) async fn unless_interrupted<T>(
 /// Losing the connection leaves the cluster as Ctrl-C does.
 pub(crate) fn with_outcome(error: anyhow::Error, outcome: &str) -> anyhow::Error {
     match error.downcast_ref() {
-        Some(ClientError::Unreachable { .. }) if outcome.contains("continues") => {
-            anyhow::anyhow!("{error:#}\n{outcome}")
-        }
+        Some(ClientError::Unreachable { .. }) => anyhow!("{error:#}\n{outcome}"),
         _ => error,
     }
 }
@@ -276,7 +283,7 @@ mod tests {
     #[test]
     fn a_lost_connection_says_what_continues() {
         let lost = ClientError::Unreachable { urls: "a".into(), reason: "refused".into() };
-        assert!(with_outcome(lost.into(), "the build continues").to_string().ends_with("\nthe build continues"));
+        assert!(with_outcome(lost.into(), "the cluster goes on").to_string().ends_with("\nthe cluster goes on"));
         assert_eq!(with_outcome(anyhow::anyhow!("it failed"), "the build continues").to_string(), "it failed");
     }
 

@@ -192,6 +192,16 @@ fn volumes_are_watched_moved_and_restored() -> Result<()> {
     volume(&cluster, &["restore", "1", "--yes"])?.ok()?;
     has(&cluster, "/first\n")?;
 
+    // The command that a restore prints brings back writes that are in no snapshot.
+    cluster.get(0, HOST, "/unsaved")?;
+    let mut said = volume(&cluster, &["restore", "1", "--yes"])?;
+    for expected in ["/first\n/unsaved\n", "/first\n"] {
+        let command = said.stderr.split('`').find_map(|part| part.strip_prefix("pontoon volume restore "));
+        let arguments = command.with_context(|| format!("{said:?}"))?.split(' ');
+        said = cluster.run(&Vec::from_iter(["volume", "restore", "--yes"].into_iter().chain(arguments)))?;
+        has(&cluster, expected)?;
+    }
+
     // A damaged snapshot changes nothing.
     cluster.get(0, HOST, "/third")?;
     let on_hosts = |path: &str| -> Vec<PathBuf> {

@@ -28,5 +28,5 @@ pub(crate) fn lacks_field(error: &ClientError, field: &str) -> bool {
 
 /// [`Deployment::superseded`], of a controller that does not send that field.
 pub(crate) fn was_superseded(deployment: &Deployment) -> bool {
-    deployment.reason.as_ref().is_some_and(|reason| reason.starts_with("a newer deployment"))
+    deployment.reason.as_deref().is_some_and(pontoon_model::legacy::says_superseded)
 }

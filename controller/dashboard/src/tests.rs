@@ -12,7 +12,6 @@ const UNUSED: [(&[Endpoint], &str); 19] = [
         "steps of `pontoon upgrade`, which restarts the controllers too",
     ),
     (&[ShowMaintenance, SetMaintenance], "set once for a cluster; what is overdue shows as a problem"),
-    (&[RollBackWithData], "rare, and it discards writes; pages roll an app back, and restore a database to a time"),
     (&[StartRescue], "the last step of a command that sets up machines over SSH; the page of operations follows it"),
     (&[BeginPush, Push, Pull, GitEvent], "git and forges call these"),
     (&[ReportMetrics, ShowMetrics, LoadProgram], "apps, Prometheus and new machines call these"),

@@ -13,6 +13,8 @@ readonly other_databases="SELECT concat('-- pontoon:left-out the database ', jso
     WHERE schema_name NOT IN (database(), 'mysql', 'sys', 'information_schema', 'performance_schema')"
 readonly other_users="SELECT DISTINCT concat('-- pontoon:left-out the user ', json_quote(user)) FROM mysql.user
     WHERE user <> 'app' AND host <> 'localhost'"
+# The same afterwards, until the next import.
+readonly replaced=/data/replaced-by-import.sql
 
 dump_app() { mariadb-dump "${client[@]}" --host "$host" "${whole[@]}" app; }
 
@@ -119,8 +121,14 @@ import() { # replace|if-empty READER
         rm $old
         fail "The database has its old data again."
     fi
-    rm $old
     report_left_out </tmp/left-out
+    if [ "$1" = replace ]; then
+        mv $old $replaced
+        # The cluster reads this line.
+        echo "replaced_into=$replaced" >&2
+    else
+        rm $old
+    fi
 }
 
 case $1 in

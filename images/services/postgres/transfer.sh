@@ -144,7 +144,7 @@ load_url() {
 }
 
 # One transaction renames both databases. The new one gets the settings and privileges of the old one.
-switch_databases() { # NAME_FOR_THE_OLD_ONE
+switch_databases() { # NAME_FOR_THE_OLD_ONE replace|if-empty
     local old status=0
     old=$(sql -c "SELECT oid FROM pg_database WHERE datname = 'app'")
     # The rename holds new sessions back, and waits five seconds for the others to end.
@@ -155,9 +155,13 @@ switch_databases() { # NAME_FOR_THE_OLD_ONE
             sleep 0.1
         done
     ) &
-    sql --single-transaction --set staging=$staging --set old="$old" --set aside="$1" --set path="$search_path" --file - <<'SQL' || status=$?
+    sql --single-transaction --set staging=$staging --set old="$old" --set aside="$1" --set mode="$2" \
+        --set path="$search_path" --file - <<'SQL' || status=$?
 ALTER DATABASE app RENAME TO :"aside";
 ALTER DATABASE :"staging" RENAME TO app;
+-- The cluster reads this line: a whole millisecond after the old database's last commit, and before ours.
+SELECT 'replaced_at=' || ceil(extract(epoch FROM clock_timestamp()) * 1000) WHERE :'mode' = 'replace';
+SELECT pg_sleep(0.002) \gset
 SELECT oid AS new FROM pg_database WHERE datname = 'app' \gset
 DELETE FROM pg_db_role_setting WHERE setdatabase = :new;
 INSERT INTO pg_db_role_setting SELECT :new, setrole, setconfig FROM pg_db_role_setting WHERE setdatabase = :old;
@@ -193,7 +197,7 @@ import() { # replace|if-empty LOADER
     check_empty "$1"
     # From here on, only the server knows what has happened if the connection breaks.
     trap drop_staging EXIT
-    switch_databases "$aside"
+    switch_databases "$aside" "$1"
     if [ "$1" != replace ] && has_objects "$aside"; then
         echo "what an app has created during the import is kept in the database $aside" >&2
     else

@@ -31,6 +31,15 @@ pub struct Operation {
     pub progress: Option<String>,
     /// Why it has failed.
     pub error: Option<String>,
+    /// The same for programs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<pontoon_model::operations::Cause>,
+    /// Any of them stops an operation that the cluster has started by itself.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// For all data that it has replaced, a sentence with the command that brings it back.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub undo: Vec<String>,
     /// The last output of the build or servo that has failed.
     pub last_lines: Vec<String>,
     /// If it has failed or was cancelled: what was undone or is left, and what to do next.

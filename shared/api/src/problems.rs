@@ -78,6 +78,7 @@ pub enum ProblemKind {
     AppSlow,
     AppWaiting,
     BaseImageStale,
+    RenewalBlocked,
     ImageUpdateFailed,
     /// The subject is `APP/PROCESS`.
     ProcessOutOfMemory,

@@ -10,7 +10,7 @@ use pontoon_model::{AppName, ProjectName};
 use crate::args::{AppArg, GlobalArgs};
 use crate::output::{age, or_none, table};
 use crate::session::{Session, app_of};
-use crate::{operation, output};
+use crate::{operation, output, wait};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -42,7 +42,7 @@ pub enum Switch {
 
 #[derive(Debug, Args)]
 pub struct Target {
-    /// All apps of this project that run a tag, one after the other, instead of one app
+    /// All apps of this project that run a tag, in the order of their dependencies, instead of one app
     #[arg(long, value_name = "NAME")]
     project: Option<ProjectName>,
     #[command(flatten)]
@@ -72,8 +72,9 @@ async fn all(session: &Session) -> anyhow::Result<Vec<AppImage>> {
 impl Target {
     async fn apps(&self, session: &Session) -> anyhow::Result<Vec<AppName>> {
         let Some(project) = &self.project else { return Ok(vec![app_of(&self.app)?]) };
-        let own = all(session).await?.into_iter().filter(|image| image.project == *project);
-        let apps: Vec<_> = own.map(|image| image.app).collect();
+        let mut own = Vec::from_iter(all(session).await?.into_iter().filter(|image| image.project == *project));
+        own.sort_by_key(|image| image.update_order);
+        let apps: Vec<_> = own.into_iter().map(|image| image.app).collect();
         ensure!(!apps.is_empty(), "no app of a project {project} runs a tag from a registry; see `pontoon image list`");
         Ok(apps)
     }
@@ -81,7 +82,9 @@ impl Target {
 
 async fn update(session: &Session, target: &Target) -> anyhow::Result<()> {
     let (client, mut lines, mut ended) = (&session.client, Vec::new(), Vec::new());
-    for app in target.apps(session).await? {
+    let apps = target.apps(session).await?;
+    wait::warn_before_restart(client, &apps).await;
+    for app in apps {
         let started = client.send(call::update_image(&app)).await?;
         let done = operation::until_done(client, operation::started(started.operation)?).await;
         let done = done.inspect_err(|_| lines.iter().for_each(|line: &String| output::note(line)))?;

@@ -4,7 +4,7 @@ use clap::Args;
 use pontoon_api::apps::releases::RollBackWithData;
 use pontoon_api::{Rollback, call};
 use pontoon_kit::clock;
-use pontoon_model::AppName;
+use pontoon_model::{AppName, DeploymentId};
 
 use crate::args::{AppArg, WaitArg};
 use crate::client::Client;
@@ -24,6 +24,9 @@ pub struct RollbackArgs {
     /// Also take the app's PostgreSQL databases back to just before the release command that followed that release
     #[arg(long)]
     pub with_data: bool,
+    /// The deployment whose release command is undone, e.g. d12; needed if several can be meant
+    #[arg(long, value_name = "ID", requires = "with_data")]
+    pub before: Option<DeploymentId>,
     #[command(flatten)]
     pub yes: YesArg,
     #[command(flatten)]
@@ -42,7 +45,7 @@ pub async fn run(session: &Session, args: RollbackArgs) -> anyhow::Result<()> {
         return with_data(
             session,
             &app,
-            RollBackWithData { to, keep_env: args.keep_env, restore_point: None },
+            RollBackWithData { to, keep_env: args.keep_env, before: args.before, ..Default::default() },
             &args.yes,
         )
         .await;
@@ -74,12 +77,22 @@ async fn with_data(session: &Session, app: &AppName, request: RollBackWithData, 
             names(&planned.unchanged)
         ));
     }
-    yes.confirm(app, &format!("takes {app} back to {to}, and discards {discarded}{others}"))?;
-    let request = RollBackWithData { to: Some(to), restore_point: Some(at), ..request };
-    let started = client.send(call::roll_back_with_data(app, &request)).await?;
-    operation::until_done(client, operation::started(started.operation)?).await?;
-    let mut done = format!("{app} runs {to} again, without {discarded}. The old files are set aside.");
-    for database in &planned.databases {
+    if planned.live != Some(to) {
+        wait::warn_before_restart(client, std::slice::from_ref(app)).await;
+    }
+    let undone = planned.undone();
+    yes.confirm(app, &format!("undoes {undone}, leaves {app} on the code of {to}, and discards {discarded}{others}"))?;
+    let started = client.send(call::roll_back_with_data(app, &planned.confirmation(request.keep_env))).await?;
+    let undo = operation::until_done(client, operation::started(started.operation)?).await?.undo;
+    let done = format!("undid {undone}: {app} runs the code of {to}, without {discarded}{others}.");
+    let way_back = if undo.is_empty() { from_archives(client, &planned.databases).await } else { undo.join("\n") };
+    Ok(output::print(session.format, &started, |_| format!("{done}\n{way_back}"))?)
+}
+
+/// Below feature level 7, no command restores the replaced files.
+async fn from_archives(client: &Client, databases: &[AppName]) -> String {
+    let mut done = "The old files are set aside, and only they have the last commits.".to_owned();
+    for database in databases {
         done.push_str(&match end_of_former_archive(client, database).await {
             Some(end) => format!(
                 " `pontoon db restore {database} --at {end} --into {database}-later` makes a database with the writes up to that time."
@@ -87,7 +100,7 @@ async fn with_data(session: &Session, app: &AppName, request: RollBackWithData, 
             None => format!(" `pontoon db show {database}` lists the times that can be restored."),
         });
     }
-    Ok(output::print(session.format, &started, |_| done)?)
+    done
 }
 
 /// To the millisecond: a rounded time would lose the last writes, or be refused.

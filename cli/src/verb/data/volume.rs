@@ -147,6 +147,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 async fn restore_other(session: &Session, app: &AppName, from: AppName, args: task::RestoreArgs) -> anyhow::Result<()> {
     let source = task::Source::snapshot(&session.client.send(call::show_data(&from)).await?, args.snapshot)?;
     let what = format!("snapshot {} of {from} ({})", source.snapshot, ago(Some(source.time)));
+    crate::wait::warn_before_restart(&session.client, &session.client.send(call::show_data(app)).await?.apps).await;
     args.yes.confirm(app, &format!("replaces the volumes of {app} with {what}"))?;
     let action = VolumeAction::Restore { snapshot: source.snapshot, to: args.to, until: None, from: Some(from) };
     let data = task::run(session, app, action).await?;
@@ -215,15 +216,16 @@ async fn prune(session: &Session, app: &AppName, snapshots: bool, yes: &YesArg) 
 }
 
 fn leftovers(all: &[Leftover]) -> String {
-    let row = |Leftover { location, since, why, delete_at, has_writes_after, .. }: &Leftover| {
+    let row = |Leftover { location, since, why, delete_at, has_writes_after, saved_as, .. }: &Leftover| {
         let deleted = if delete_at.is_some() { "automatically" } else { "by `pontoon volume prune`" };
         let why = match has_writes_after {
             Some(time) => format!("{why}; only it has the writes after {}", ranges::utc(*time)),
             None => why.clone(),
         };
-        [location.path.clone(), location.place.to_string(), ago(Some(*since)), why, deleted.to_owned()]
+        let number = output::or_none(saved_as.as_ref().map(|saved| saved.number));
+        [location.path.clone(), location.place.to_string(), ago(Some(*since)), why, deleted.to_owned(), number]
     };
-    table(["SET ASIDE", "WHERE", "WHEN", "WHY", "DELETED"], all.iter().map(row))
+    table(["SET ASIDE", "WHERE", "WHEN", "WHY", "DELETED", "RESTORE AS"], all.iter().map(row))
 }
 
 pub(super) fn ago(at: Option<Timestamp>) -> String {

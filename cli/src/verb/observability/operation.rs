@@ -48,7 +48,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                 return drill::watch(session, id).await;
             }
             output::print(format, &operation::until_done(client, id).await?, |done| {
-                format!("finished {}", done.title)
+                done.undo.iter().fold(format!("finished {}", done.title), |text, undo| format!("{text}. {undo}"))
             })?;
         }
         Verb::Cancel(IdArg { id }) => {
@@ -79,8 +79,10 @@ fn show(one: &Operation) -> String {
         steps,
     ];
     lines.extend(drill::report(one).map(|report| format!("\n{report}")));
+    lines.extend(one.warnings.iter().map(|warning| format!("\nwarning: {warning}")));
     match (&one.state, &one.progress) {
-        (OperationState::Done, _) | (OperationState::Running, None) => {}
+        (OperationState::Done, _) => lines.extend(one.left.iter().chain(&one.undo).map(|text| format!("\n{text}"))),
+        (OperationState::Running, None) => {}
         (OperationState::Running, Some(progress)) => lines.push(format!("\nnow: {progress}")),
         _ => {
             lines.push(format!("\n{}", operation::failure(one)));

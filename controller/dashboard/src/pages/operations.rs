@@ -61,7 +61,8 @@ async fn show(api: Api, Path(id): Path<String>) -> Answer<Markup> {
         @if one.state == OperationState::Done { (notices(Tone::Good, [one.verdict().unwrap_or_else(|| format!("Finished {}.", one.title))])) }
         (notices(Tone::Bad, &one.error))
         (ui::log::last_lines(&one.last_lines))
-        (notices(Tone::Warning, &one.left))
+        (notices(Tone::Warning, one.warnings.iter().chain(&one.left)))
+        (notices(Tone::Neutral, &one.undo))
         dl.facts {
             (fact("State", one.state.badge()))
             (fact("Started", time(one.started_at)))

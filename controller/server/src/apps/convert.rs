@@ -100,7 +100,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
         },
         watched: row.phase.before().is_some() && app.live.is_some_and(|live| live.deployment == row.id),
         warnings: up.iter().find_map(|servo| rollout::unhealthy(state, servo)).into_iter().chain(completed).collect(),
-        superseded: row.phase.is_superseded(),
+        superseded: row.is_superseded(),
         started_at: row.started_at.0,
         ended_at: match row.phase {
             Phase::Done { at } | Phase::Failed { at, .. } | Phase::Watched { at, .. } => Some(at.0),

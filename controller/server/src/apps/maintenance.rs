@@ -1,17 +1,19 @@
 //! The maintenance window, and the moves of apps to renewed base images (docs/decisions/0055).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::machines::hosts::MaintenanceWindow;
+use pontoon_api::observability::usage::UnkeptFiles;
 use pontoon_api::problems::Severity::Warning;
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
+use pontoon_core::apps::data_folders;
 use pontoon_core::command::{RenewBaseImage, SetMaintenance};
 use pontoon_kit::next_tick;
-use pontoon_model::{App, CollectMap, Maintenance, Phase, ServoId, Timestamp};
+use pontoon_model::{App, AppName, CollectMap, Maintenance, Phase, ServoId, Timestamp};
 use pontoon_proto::{BaseImageAge, ReportedUsage};
 use pontoon_source::Schedule;
 
@@ -75,9 +77,10 @@ impl LeaderTask for BaseImageMover {
         let (api, cluster) = (&self.0, &self.0.cluster);
         loop {
             next_tick(CHECK_EVERY).await;
-            let old = old_base_images(api.usage.of_all(api.consensus.id(), &api.members.peers).await);
-            let replaced = old.iter().filter(|(_, age)| age.is_replaced).map(|(servo, _)| *servo).collect();
+            let usage = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
             let (state, now) = (cluster.feed.snapshot(), cluster.feed.now());
+            let unkept = super::unkept::reported(&state, &usage);
+            let replaced = renewable(&state, &old_base_images(usage), &unkept);
             let is_open = window(state.maintenance(), now).is_open;
             let Some(app) = state.next_base_image_move(&replaced, is_open, now) else { continue };
             match cluster.proposer.propose(RenewBaseImage { app: app.clone() }.into()).await {
@@ -88,12 +91,48 @@ impl LeaderTask for BaseImageMover {
     }
 }
 
-pub(crate) fn problem(state: &State, App { name: app, .. }: &App, old: &OldBaseImages) -> Option<Problem> {
+/// The files and folders of an app that a restart would delete.
+fn at_risk(state: &State, app: &AppName, unkept: &[UnkeptFiles]) -> BTreeSet<String> {
+    let is_lasting = |files: &&UnkeptFiles| state.servo(files.servo).is_some_and(|servo| state.is_live(servo));
+    let found =
+        unkept.iter().filter(|files| files.app == *app).filter(is_lasting).flat_map(|files| files.paths.clone());
+    let declared = state.live_release(app).map(|live| data_folders::without_mount(&live.settings));
+    found.chain(declared.unwrap_or_default()).collect()
+}
+
+/// The servos whose base image was replaced, of apps that lose nothing by a restart.
+fn renewable(state: &State, old: &OldBaseImages, unkept: &[UnkeptFiles]) -> BTreeSet<ServoId> {
+    let replaced = old.iter().filter(|(_, age)| age.is_replaced).filter_map(|(id, _)| state.servo(*id));
+    replaced.filter(|servo| at_risk(state, &servo.app, unkept).is_empty()).map(|servo| servo.id).collect()
+}
+
+fn blocked(app: &AppName, paths: BTreeSet<String>) -> Problem {
+    let message = format!(
+        "it is not restarted for the security updates of its base image, as that would delete its files outside \
+         volumes: {}",
+        Vec::from_iter(paths).join(", ")
+    );
+    Problem::of_app(Warning, Kind::RenewalBlocked, app, message).next_step(format!(
+        "save them with `pontoon cp`, and put their folder in a volume; if they do not matter, run `pontoon restart \
+         --app {app}`"
+    ))
+}
+
+pub(crate) fn problem(
+    state: &State,
+    App { name: app, .. }: &App,
+    old: &OldBaseImages,
+    unkept: &[UnkeptFiles],
+) -> Option<Problem> {
     let servos = state.servos_of(app).filter(|servo| servo.one_off.is_none() && state.is_live(servo));
     let aged = servos.filter_map(|servo| Some((&servo.host, *old.get(&servo.id)?)));
     let (host, age) = aged.max_by_key(|(_, age)| (age.is_replaced, age.days))?;
+    let (paths, is_due) = (at_risk(state, app, unkept), state.maintenance().schedule.is_some() || age.is_stale());
+    if age.is_replaced && is_due && !paths.is_empty() {
+        return Some(blocked(app, paths));
+    }
     let failure = state.last_base_image_move(app).and_then(|row| match &row.phase {
-        Phase::Failed { reason, .. } if age.is_replaced && !row.phase.is_superseded() => Some(reason),
+        Phase::Failed { reason, .. } if age.is_replaced && !row.is_superseded() => Some(reason),
         _ => None,
     });
     let stale = format!("its base image on {host} is {} days old, and lacks later security updates", age.days);
@@ -133,10 +172,22 @@ mod tests {
         let (state, _) = testing::cluster("@daily");
         let (app, servo) = (state.apps().next().unwrap(), state.servos().next().unwrap().id);
         let step = |days, is_replaced| {
-            problem(&state, app, &[(servo, BaseImageAge { days, is_replaced })].into()).and_then(|one| one.next_step)
+            problem(&state, app, &[(servo, BaseImageAge { days, is_replaced })].into(), &[])
+                .and_then(|one| one.next_step)
         };
         assert_eq!(step(13, true), None);
         assert!(step(21, true).unwrap().starts_with("`pontoon restart --app shop`"));
         assert!(step(21, false).unwrap().starts_with("a has not renewed it"));
+    }
+
+    #[test]
+    fn an_app_with_files_outside_volumes_is_reported_instead_of_restarted() {
+        let (state, _) = testing::cluster("@daily");
+        let (app, servo) = (state.apps().next().unwrap(), state.servos().next().unwrap().id);
+        let old = [(servo, BaseImageAge { days: 8, is_replaced: true })].into();
+        assert_eq!(renewable(&state, &old, &[]), [servo].into());
+        let unkept = [UnkeptFiles { servo, app: app.name.clone(), paths: vec!["/app/db.sqlite3".into()] }];
+        assert!(renewable(&state, &old, &unkept).is_empty());
+        assert_eq!(problem(&state, app, &old, &unkept).unwrap().kind, Kind::RenewalBlocked);
     }
 }

@@ -19,7 +19,7 @@ pub(crate) mod servos;
 pub(crate) mod side_release;
 pub(crate) mod terminals;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 pub(crate) mod unkept;
 
 #[cfg(test)]

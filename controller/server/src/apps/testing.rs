@@ -11,7 +11,7 @@ pub(super) fn apply(state: &mut State, now: Timestamp, command: impl Into<Comman
 }
 
 /// A cluster with a live app that has a job, one minute before the schedule wants it.
-pub(super) fn cluster(schedule: &str) -> (State, Timestamp) {
+pub(crate) fn cluster(schedule: &str) -> (State, Timestamp) {
     let (mut state, now) = (State::default(), Timestamp(1_800_000_000_000 - 60_000));
     let (app, host): (AppName, HostName) = ("shop".parse().unwrap(), "a".parse().unwrap());
     for to in 2..=level::FACTS {

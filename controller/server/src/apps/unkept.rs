@@ -3,13 +3,16 @@
 use pontoon_api::observability::usage::UnkeptFiles;
 use pontoon_core::State;
 use pontoon_model::ProcessName;
-use pontoon_proto::HostUsage;
+use pontoon_proto::{HostUsage, ReportedUsage};
 
 use crate::rest::Api;
 
 /// Those of all hosts.
 pub(crate) async fn unkept_files(api: &Api, state: &State) -> Vec<UnkeptFiles> {
-    let reports = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
+    reported(state, &api.usage.of_all(api.consensus.id(), &api.members.peers).await)
+}
+
+pub(crate) fn reported(state: &State, reports: &[ReportedUsage]) -> Vec<UnkeptFiles> {
     reports.iter().flat_map(|report| unkept_in(state, &report.usage)).collect()
 }
 

@@ -12,7 +12,7 @@ use pontoon_core::State;
 use pontoon_core::command::SetImageUpdates;
 use pontoon_core::operations::image_update;
 use pontoon_kit::next_tick;
-use pontoon_model::operations::{Author, Stop};
+use pontoon_model::operations::{Author, Cause, Stop};
 use pontoon_model::{App, AppName, DeploymentId};
 use pontoon_proto::{ReportedUsage, TagCheck};
 
@@ -62,6 +62,7 @@ pub(crate) fn image(state: &State, app: &App, checks: &TagChecks) -> Option<AppI
         checked_at: check.map(|check| check.at.0),
         error: check.and_then(|check| check.digest.clone().err()),
         auto_update: app.updates_image,
+        update_order: image_update::position(state, &app.name),
     })
 }
 
@@ -124,7 +125,10 @@ impl LeaderTask for ImageUpdater {
                 let newest = image(&state, app, &checks).and_then(|image| image.newest_digest);
                 newest.is_some_and(|digest| state.is_image_update_due(app, &digest, now))
             });
-            let mut plans = due.filter_map(|app| image_update::plan(&state, &app.name, Author::Cluster).ok());
+            let mut due = Vec::from_iter(due);
+            due.sort_by_key(|app| image_update::position(&state, &app.name));
+            let mut plans =
+                due.into_iter().filter_map(|app| image_update::plan(&state, &app.name, Author::Cluster).ok());
             if let Some(plan) = plans.next()
                 && let Err(error) = cluster.start_operation(Key::none(), plan, None).await
             {
@@ -138,20 +142,22 @@ impl LeaderTask for ImageUpdater {
 pub(crate) fn problem(state: &State, app: &App, checks: &TagChecks) -> Option<Problem> {
     let (name, image) = (&app.name, app.updates_image.then(|| image(state, app, checks))??);
     let last = state.last_image_update(name).filter(|_| image.state != ImageState::Current);
-    let failed = last.filter(|last| {
-        let stop = last.outcome.as_ref().and_then(|outcome| outcome.stop.as_ref());
-        last.plan.author == Author::Cluster && matches!(stop, Some(Stop::Failed { .. }))
-    });
-    let (message, step) = match (failed, image.error) {
-        (Some(last), _) => (
+    let automatic = last.filter(|last| last.plan.author == Author::Cluster);
+    let stopped = automatic.and_then(|last| Some((last, last.outcome.as_ref()?.stop.as_ref()?)));
+    let (message, step) = match (stopped, image.error) {
+        (Some((_, Stop::Failed { cause: Cause::Warning, reason, .. })), _) => (
+            format!("its automatic update to the newest {} has stopped: {reason}", image.tag),
+            format!("`pontoon image update --app {name}` updates it all the same"),
+        ),
+        (Some((last, Stop::Failed { .. })), _) => (
             format!("its automatic update to the newest {} has failed", image.tag),
             format!("`pontoon operation show {}` says why; `pontoon image update --app {name}` tries again", last.id),
         ),
-        (None, Some(error)) => (
+        (_, Some(error)) => (
             format!("its host cannot check {} for updates: {error}", image.tag),
             "check the tag, and the app's `pontoon registry login`; the host tries again every hour".to_owned(),
         ),
-        (None, None) => return None,
+        (_, None) => return None,
     };
     Some(Problem::of_app(Severity::Warning, ProblemKind::ImageUpdateFailed, name, message).next_step(step))
 }

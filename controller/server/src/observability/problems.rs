@@ -32,6 +32,7 @@ pub(crate) struct MachineReports {
     pub(crate) responses: BTreeMap<AppName, RequestCounts>,
     pub(crate) volumes: Vec<Volume>,
     pub(crate) old_base_images: apps::maintenance::OldBaseImages,
+    pub(crate) unkept: Vec<pontoon_api::observability::usage::UnkeptFiles>,
     pub(crate) tag_checks: image_updates::TagChecks,
     pub(crate) network: Graph,
     /// Finding these needs the sealing keys.
@@ -83,7 +84,7 @@ pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts,
         let (responses, waiting) = (reports.responses.get(&app.name), facts.waiting.get(&app.name));
         problems.extend(apps::problems::all(state, app, serving, responses, waiting.map(Vec::as_slice)));
         problems.extend(apps::job_problems::all(state, app, now));
-        problems.extend(apps::maintenance::problem(state, app, &reports.old_base_images));
+        problems.extend(apps::maintenance::problem(state, app, &reports.old_base_images, &reports.unkept));
         problems.extend(image_updates::problem(state, app, &reports.tag_checks));
         problems.extend(volumes::problems::all(state, app, &reports.volumes, now));
         problems.extend(volumes::problems::dump_failed(state, &app.name));

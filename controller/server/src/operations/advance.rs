@@ -5,12 +5,13 @@ use std::time::Duration;
 use pontoon_api::data::services::ChangeLinks;
 use pontoon_core::command::{Advance, AdvanceOperation, StepCommand};
 use pontoon_core::data::volume_replica;
-use pontoon_core::operations::{Next, next};
+use pontoon_core::operations::{Next, next, storable};
 use pontoon_core::{PlanInput, State};
-use pontoon_model::operations::{Operation, Step, Stop};
+use pontoon_model::operations::{Cause, Kind, Operation, Step, Stop};
 use pontoon_model::{AppName, OperationId, Timestamp};
 
-use super::Operator;
+use super::{Operator, unkept};
+use crate::apps::unkept::unkept_files;
 use crate::data::links;
 use crate::data::services::{create, password, update};
 use crate::rest::caller::Caller;
@@ -38,11 +39,12 @@ impl Operator {
         let is_unchanged = now.operation(id) == Some(operation)
             && next(&now, operation, &input) == due
             && now.trust().sealing_key() == state.trust().sealing_key();
-        if is_unchanged { self.fail(operation, &refusal.into_detail().message).await } else { Ok(()) }
+        if is_unchanged { self.fail(operation, Cause::Refused, &refusal.into_detail().message).await } else { Ok(()) }
     }
 
-    pub(super) async fn fail(&self, operation: &Operation, reason: &str) -> ApiResult<()> {
-        self.propose(operation, Advance::Stop(Stop::failed(&reason[..reason.floor_char_boundary(MAX_REASON)]))).await
+    pub(super) async fn fail(&self, operation: &Operation, cause: Cause, reason: &str) -> ApiResult<()> {
+        let stop = Stop::because(cause, &reason[..reason.floor_char_boundary(MAX_REASON)]);
+        self.propose(operation, Advance::Stop(storable(&self.api.cluster.feed.snapshot(), stop))).await
     }
 
     async fn take(&self, state: &State, operation: &Operation, next: Next) -> ApiResult<()> {
@@ -56,6 +58,11 @@ impl Operator {
             Next::Prepare => Advance::Begin(self.prepare(state, &authorize(state, operation, step)?, step).await?),
             Next::Advance(advance) => advance,
         };
+        if operation.plan.kind == Kind::UpdateImage
+            && let Some(stop) = unkept::stop(state, operation, &advance, &unkept_files(&self.api, state).await)
+        {
+            return self.propose(operation, Advance::Stop(storable(state, stop))).await;
+        }
         self.propose(operation, advance).await
     }
 

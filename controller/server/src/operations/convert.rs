@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use pontoon_api::operations as api;
 use pontoon_api::states::{OperationKind, OperationState};
-use pontoon_core::operations::{Next, import, next};
+use pontoon_core::operations::{Next, image_update, import, next};
 use pontoon_core::{PlanInput, State};
 use pontoon_model::operations::drill::{Drill, Measured};
 use pontoon_model::operations::{Author, ImportSource, Kind, Operation, Step, Stop};
@@ -13,9 +13,9 @@ use crate::apps::convert::WaitReasons;
 use crate::rest::caller::Caller;
 
 pub(super) fn operation(caller: &Caller, state: &State, row: &Operation, waiting: &WaitReasons) -> api::Operation {
-    let (error, last_lines) = match row.outcome.as_ref().and_then(|outcome| outcome.stop.clone()) {
-        Some(Stop::Failed { reason, last_lines }) => (Some(reason), last_lines),
-        Some(Stop::Cancelled) | None => (None, Vec::new()),
+    let (error, cause, last_lines) = match row.outcome.as_ref().and_then(|outcome| outcome.stop.clone()) {
+        Some(Stop::Failed { reason, last_lines, cause }) => (Some(reason), Some(cause), last_lines),
+        Some(Stop::Cancelled) | None => (None, None, Vec::new()),
     };
     // They may be those of a build.
     let is_shown = row.plan.steps.iter().flat_map(|step| step.apps()).all(|app| caller.can_read_commands(app));
@@ -38,6 +38,9 @@ pub(super) fn operation(caller: &Caller, state: &State, row: &Operation, waiting
         steps: (0..row.plan.steps.len()).map(|position| step(state, row, position)).collect(),
         progress: progress(state, row, waiting),
         error,
+        cause,
+        warnings: image_update::warnings(state, row),
+        undo: super::way_back::of(state, row),
         last_lines,
         left: row.outcome.as_ref().and_then(|outcome| outcome.left.clone()),
         input: input(state, row),

@@ -7,6 +7,8 @@ pub(crate) mod handlers;
 mod pipe;
 #[cfg(test)]
 mod tests;
+mod unkept;
+mod way_back;
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -16,6 +18,7 @@ use pontoon_core::PlanInput;
 use pontoon_core::operations::{Job, Troubles, jobs};
 use pontoon_kit::next_tick;
 use pontoon_model::Timestamp;
+use pontoon_model::operations::Cause;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -82,7 +85,7 @@ impl Operator {
             Job::GiveUp { operation, step, why } => {
                 let state = self.api.cluster.feed.snapshot();
                 let Some(row) = state.operation(operation).filter(|row| row.step == step) else { return };
-                if let Err(error) = self.fail(row, &why).await {
+                if let Err(error) = self.fail(row, Cause::Timeout, &why).await {
                     let error = error.into_detail().message;
                     tracing::warn!(%operation, error, "cannot store the failure of an operation; retrying");
                     sleep(RETRY).await;

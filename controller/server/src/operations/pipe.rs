@@ -7,6 +7,7 @@ use std::time::Duration;
 use pontoon_core::command::RunOneOff;
 use pontoon_core::operations::{Next, import, next};
 use pontoon_core::{PlanInput, Reply};
+use pontoon_model::operations::Cause;
 use pontoon_model::{AppName, DumpFormat, OperationId, Servo, TransferCommand};
 
 use super::Operator;
@@ -39,7 +40,7 @@ impl Operator {
         if let Err(error) = self.send_dump(&from, &mut receiver).await {
             let reason = format!("the export of {from} failed: {}", error.into_detail().message);
             // If this fails, too, the loader reports that the dump broke off.
-            let _ = self.fail(operation, &reason).await;
+            let _ = self.fail(operation, Cause::Data, &reason).await;
         }
         receiver.close().await;
     }

@@ -105,11 +105,17 @@ pub struct Release {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RollBackWithData {
-    /// By default the release that was live before; after a failed deploy, the live one.
+    /// By default the release that was live at the restore point, or the live one if its code is not newer.
     pub to: Option<ReleaseNumber>,
     pub keep_env: bool,
+    /// The deployment whose release command is undone. If several can be meant, the refusal lists them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before: Option<DeploymentId>,
     /// The `restore_point` of an earlier response. Without it, nothing is changed.
     pub restore_point: Option<u64>,
+    /// The `live` of that response. The rollback is refused if another release has gone live since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub live: Option<ReleaseNumber>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -124,4 +130,39 @@ pub struct DataRollback {
     pub shared_with: usize,
     /// None if nothing was changed.
     pub operation: Option<pontoon_model::OperationId>,
+    /// Missing in the responses of version 1.0.
+    #[serde(default)]
+    pub undoes: Option<Migration>,
+    /// The release that is live now.
+    #[serde(default)]
+    pub live: Option<ReleaseNumber>,
+}
+
+impl DataRollback {
+    /// The request that starts exactly this rollback.
+    pub fn confirmation(&self, keep_env: bool) -> RollBackWithData {
+        RollBackWithData {
+            to: Some(self.to),
+            keep_env,
+            before: self.undoes.as_ref().map(|migration| migration.deployment),
+            restore_point: Some(self.restore_point),
+            live: self.live,
+        }
+    }
+
+    pub fn undone(&self) -> &str {
+        self.undoes.as_ref().map_or("a release command", |migration| &migration.title)
+    }
+}
+
+/// The run of a release command that a restore point precedes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Migration {
+    pub deployment: DeploymentId,
+    pub release: ReleaseNumber,
+    pub build: Option<pontoon_model::BuildId>,
+    /// For people.
+    pub title: String,
+    /// How much time a rollback discards now.
+    pub age_secs: u64,
 }

@@ -23,6 +23,9 @@ pub struct AppImage {
     pub error: Option<String>,
     /// Whether it is updated in the maintenance window.
     pub auto_update: bool,
+    /// Update the apps of a project from the lowest to the highest. It follows `depends_on` of the compose file.
+    #[serde(default)]
+    pub update_order: usize,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

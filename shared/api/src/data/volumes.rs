@@ -36,6 +36,9 @@ impl Volume {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AppData {
     pub app: AppName,
+    /// The apps that a restore restarts: all services of a compose file share their volumes.
+    #[serde(default)]
+    pub apps: Vec<AppName>,
     pub volumes: Vec<Volume>,
     pub snapshots: Vec<VolumeSnapshot>,
     /// Files that are no longer used.

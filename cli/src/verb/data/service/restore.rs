@@ -223,7 +223,7 @@ fn last_archived(data: &AppData, number: Option<u32>) -> anyhow::Result<Source> 
     {
         bail!(
             "{app} has no backup since it was restored; one follows within a minute while it runs. \
-             `pontoon db restore {app} {snapshot} --latest` brings back the state from before that restore"
+             `pontoon db restore {app} {snapshot} --latest` brings back what was archived before that restore"
         );
     }
     if let Some(newer) = data.snapshots.last().filter(|newest| number.is_none() && newest.at > time) {

@@ -153,18 +153,19 @@ pub(super) async fn import(session: &Session, args: ImportArgs) -> anyhow::Resul
     let takes_input = !matches!(source, ImportSource::Service(_));
     let answer = client.send(call::import_service(&name, &ImportService { source, replace })).await;
     let id = operation::started(operation::accepted(client, answer).await?.operation)?;
-    let Operation { started_at, .. } = match takes_input {
+    let Operation { started_at, undo, .. } = match takes_input {
         true => send_and_follow(client, &name, id, input).await?,
         false => operation::until_done(client, id).await?,
     };
     let undo = match client.send(call::show_data(&name)).await {
+        _ if !undo.is_empty() => format!("; {}", undo.join("; ")),
         Ok(data) if data.restorable.iter().any(|range| range.from.0 <= started_at && range.is_open) => {
             format!(
-                "; `pontoon db restore {name} --at {}` brings back the replaced data",
+                "; `pontoon db restore {name} --at {}` brings back the data as of the import's start",
                 clock::rfc3339(started_at / 1000)
             )
         }
-        _ => format!("; `pontoon db show {name}` lists the backup that has the replaced data"),
+        _ => format!("; `pontoon db show {name}` lists the backup from the import's start"),
     };
     let done = format!("imported the data into {name}{}", if replace { &undo } else { "" });
     Ok(output::print(session.format, &service, |_| done)?)

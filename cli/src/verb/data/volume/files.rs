@@ -97,6 +97,7 @@ pub(super) async fn import(session: &Session, args: ImportArgs) -> anyhow::Resul
          that was made with `--path {volume}`",
         source.display()
     );
+    crate::wait::warn_before_restart(client, &data.apps).await;
     args.yes.confirm(&app, &format!("replaces all files in the volume {volume} of {app}, and restarts it"))?;
 
     let progress = Arc::new(Progress::start());

@@ -8,8 +8,8 @@ use pontoon_api::call;
 use pontoon_api::data::volumes::AppData;
 use pontoon_api::states::ServoState;
 use pontoon_model::{
-    AppName, Architecture, BaseReason, HostName, Place, RecoveryTarget, RestorableRange, Timestamp, VolumeAction,
-    VolumeSnapshot,
+    AppName, Architecture, BaseReason, HostName, Place, RecoveryTarget, Replaced, RestorableRange, Timestamp,
+    VolumeAction, VolumeSnapshot,
 };
 
 use super::ranges::utc;
@@ -26,7 +26,7 @@ const APPEAR_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// Number of the snapshot, as in `pontoon volume show` [default: the newest]
+    /// Number of the snapshot or of replaced files, as in `pontoon volume show` [default: the newest]
     pub snapshot: Option<u32>,
     /// Host to restore on [default: the current one, if it is up]
     #[arg(long, value_name = "HOST")]
@@ -76,6 +76,11 @@ impl Source {
     /// A snapshot as it is, by default the newest. The first base backup of a service that was created again is empty, and is not meant.
     pub(crate) fn snapshot(data: &AppData, number: Option<u32>) -> anyhow::Result<Self> {
         let app = &data.app;
+        if let Some(snapshot) = number
+            && let Some(replaced) = Replaced::find(&data.leftovers, snapshot)
+        {
+            return Ok(Self { snapshot, until: None, time: replaced.at });
+        }
         let meant = data.snapshots.iter().filter(|snapshot| number.is_none_or(|number| number == snapshot.number));
         let chosen = meant.max_by_key(|snapshot| {
             (!snapshot.is_missing(), snapshot.reason() != BaseReason::NewService, snapshot.number)
@@ -114,6 +119,7 @@ pub(crate) async fn restore_from(
             utc(at)
         ));
     }
+    wait::warn_before_restart(&session.client, &before.apps).await;
     args.yes.confirm(app, &effect)?;
     let data = run(session, app, VolumeAction::Restore { snapshot, to: args.to, until, from: None }).await?;
     let done = format!(
@@ -183,6 +189,11 @@ pub(super) async fn follow(
     let progress = Progress::start();
     let waiting = async {
         let data = until_ended(session, app, id, &progress).await?;
+        // Now, since the app may not start on the new data.
+        if let Some(saved) = data.leftovers.iter().filter_map(|one| one.saved_as.as_ref()).find(|one| one.task == id) {
+            progress
+                .line(&format!("`pontoon volume restore {} --app {app}` brings back the replaced data", saved.number));
+        }
         if !matches!(action, VolumeAction::Snapshot | VolumeAction::Destroy | VolumeAction::Failover { .. }) {
             progress.now(&format!("starting {app} on {}", host(&data)));
             until_running(session, app).await?;

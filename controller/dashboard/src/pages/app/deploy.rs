@@ -33,7 +33,8 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Response> {
 
 async fn page(api: &Api, app: AppName) -> Answer<Markup> {
     let (row, images) = try_join!(api.send(call::show_app(&app)), api.send(call::list_images(&AppQuery::of(&app))))?;
-    let image_card = html! { @for image in &images { (super::image::draw(image)) } };
+    let effect = if images.is_empty() { String::new() } else { super::restart_effect(api, &app).await? };
+    let image_card = html! { @for image in &images { (super::image::draw(image, &effect)) } };
     if let Some(project) = row.project.as_ref().filter(|_| row.labels.get(Project::LABEL).is_some()) {
         let open = ui::offer(Endpoint::ShowProject, format!("/projects/{project}"), "Open the project");
         let about = format!("It is a service of {project}, and is deployed with that.");

@@ -8,11 +8,14 @@ pub(super) fn routes() -> Routes {
     vec![("/apps/{app}/image", post(set_auto_update)), ("/apps/{app}/image/update", post(update))]
 }
 
-pub(super) fn draw(image: &AppImage) -> Markup {
+pub(super) fn draw(image: &AppImage, restart_effect: &str) -> Markup {
     let app = &image.app;
     let update = Form::new(Endpoint::UpdateImage, format!("/apps/{app}/image/update"), "Update now");
-    let effect = "This pulls the newest image, takes a snapshot of the volumes, and deploys. If the new image never becomes healthy, the app \
-                  goes back to the previous image and the snapshot.";
+    let effect = format!(
+        "This pulls the newest image, takes a snapshot of the volumes, and deploys. If the new image never becomes \
+         healthy, the app goes back to the previous image, and to the snapshot unless others use its data. \
+         {restart_effect}"
+    );
     let automatic = Form::new(Endpoint::SetAutoUpdate, format!("/apps/{app}/image"), "Save automatic updates")
         .fields([Field::switch("auto_update", "Update it in the maintenance window", image.auto_update)]);
     card("Image").action(update.dialog(effect)).show(html! {

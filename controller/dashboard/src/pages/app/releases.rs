@@ -1,5 +1,6 @@
 //! The releases of an app: go back to one, or let a preview go live.
 
+use pontoon_api::apps::releases::RollBackWithData;
 use pontoon_api::apps::side_release::{Promote, SetSideRelease, SideRelease};
 use pontoon_api::query::AppQuery;
 use pontoon_api::states::{BuildState, ReleaseState};
@@ -11,6 +12,7 @@ pub(super) fn routes() -> Routes {
     vec![
         ("/apps/{app}/releases", get(show)),
         ("/apps/{app}/releases/rollback", post(roll_back)),
+        ("/apps/{app}/releases/rollback-with-data", post(roll_back_with_data)),
         ("/apps/{app}/releases/share", post(set_share)),
         ("/apps/{app}/releases/promote", post(promote)),
         ("/apps/{app}/releases/stop", post(stop)),
@@ -26,7 +28,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
     )?;
     Ok(Page::of_app(&app, Tab::Releases).show(html! {
         (card("Previews and canaries").show(previews(&app, &beside)))
-        (card("Releases").show(list(&app, &releases, &effect)))
+        (card("Releases").action(with_data(&app)).show(list(&app, &releases, &effect)))
         (card("Builds").show(build_list(&app, &builds)))
     }))
 }
@@ -85,6 +87,14 @@ fn list(app: &AppName, releases: &[Release], effect: &str) -> Markup {
     })
 }
 
+fn with_data(app: &AppName) -> Markup {
+    let before = Field::text("before", "Before deployment").hint("Such as d12. Only needed if several can be meant.");
+    Form::new(Endpoint::RollBackWithData, format!("/apps/{app}/releases/rollback-with-data"), "Undo a migration")
+        .reviewed()
+        .fields([before])
+        .dialog("The app and its PostgreSQL databases go back to just before a release command.")
+}
+
 fn build_list(app: &AppName, builds: &[Build]) -> Markup {
     List::new("builds", builds, |build| build.id.to_string()).table(&["Build", "State", "Runtime", "Release", "Started"], |build| {
         html! {
@@ -104,6 +114,32 @@ fn build_list(app: &AppName, builds: &[Build]) -> Markup {
 async fn roll_back(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     let body = Rollback { to: Some(form.get("item")?), keep_env: form.is_on("keep_env") };
     watch(form.send(call::rollback(&app, &body)).await?, &app, Tab::Releases.of(&app), "")
+}
+
+async fn roll_back_with_data(mut form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let request = RollBackWithData { before: form.optional("before")?, ..Default::default() };
+    let planned = form.send(call::roll_back_with_data(&app, &request)).await?;
+    let (at, now) = (planned.restore_point, pontoon_kit::clock::unix_millis());
+    let mut effects = vec![format!(
+        "This undoes {}, and leaves {app} on the code of {}. It sets aside all writes to {} since {} UTC ({}).",
+        planned.undone(),
+        planned.to,
+        joined(&planned.databases),
+        text::utc(at),
+        text::since(now, at)
+    )];
+    if planned.shared_with > 0 {
+        effects.push("Other apps use these databases, and lose their writes too.".to_owned());
+    }
+    effects.extend(planned.unchanged.iter().map(|name| format!("{name} cannot go back, and stays as it is.")));
+    if planned.live != Some(planned.to) {
+        effects.push(super::restart_effect(&form.api, &app).await?);
+    }
+    // A deploy after the review makes this another input, which is reviewed again.
+    form.add("planned", &format!("{at} {}", or_dash(planned.live)))?;
+    form.confirm(notices(Tone::Warning, effects))?;
+    let started = form.send(call::roll_back_with_data(&app, &planned.confirmation(false))).await?;
+    crate::pages::operations::follow(started.operation)
 }
 
 async fn set_share(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

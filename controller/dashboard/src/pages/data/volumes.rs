@@ -41,7 +41,7 @@ pub(super) fn task(data: &AppData) -> Markup {
         @for (_, one) in ended.take(3) {
             li data-key=(one.id) {
                 (badge(Tone::good_if(one.error.is_none()), if one.error.is_none() { "finished" } else { "failed" }))
-                div { (one.action) @if let Some(error) = &one.error { p.error { (message(error)) } } }
+                div { (one.action) @if let Some(error) = &one.error { p.error { (message(error.as_str())) } } }
                 span.hint { (time(one.at.0)) }
             }
         }
@@ -131,8 +131,19 @@ fn replica(replica: &Replica, failover: &Markup) -> Markup {
 }
 
 fn leftovers(data: &AppData) -> Markup {
-    let list = List::new("unused files", &data.leftovers, |one| one.location.path.clone()).table(&["Folder", "Location", "Why", "Deleted"], |one| {
-        html! { th.prose scope="row" { (one.location.path) } td { (one.location.place) } td.prose { (one.why) } td { (time_or(one.delete_at.map(|at| at.0), "only on request")) } }
+    let restore = |number: u32| {
+        let form = action(Endpoint::StartVolumeTask, &data.app, "restore", "Bring back").hidden("item", number);
+        form.ask("The app restarts on these files, and on those set aside with them. Its current ones are set aside.")
+    };
+    let list = List::new("unused files", &data.leftovers, |one| one.location.path.clone());
+    let list = list.table(&["Folder", "Location", "Why", "Deleted", ""], |one| {
+        html! {
+            th.prose scope="row" { (one.location.path) }
+            td { (one.location.place) }
+            td.prose { (one.why) }
+            td { (time_or(one.delete_at.map(|at| at.0), "only on request")) }
+            td { @if let Some(saved) = &one.saved_as { (restore(saved.number)) } }
+        }
     });
     card("Unused files")
         .action(

@@ -115,7 +115,8 @@ fn checked_data(
         }
         return Ok((from, None));
     };
-    if state.copies_of(&from).and_then(|copies| copies.snapshot(snapshot)).is_none() {
+    let is_set_aside = state.replaced_volumes(&from, snapshot).is_some();
+    if !is_set_aside && state.copies_of(&from).and_then(|copies| copies.snapshot(snapshot)).is_none() {
         return Err(ApiError::not_found(format!(
             "{from} has no snapshot {snapshot}; `pontoon volume show --app {from}` lists them"
         )));

@@ -10,8 +10,8 @@ use pontoon_core::data::{volumes, wal_archive};
 use pontoon_core::{Reply, State};
 use pontoon_kit::clock;
 use pontoon_model::{
-    AppName, CopyKind, HostName, HostState, LastCopy, Location, Place, RecoveryTarget, ServoStatus, Timestamp,
-    VolumeAction, VolumeSnapshot, VolumesRow,
+    AppName, CopyKind, HostName, HostState, LastCopy, Location, Place, RecoveryTarget, Replaced, ServoStatus,
+    Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
 };
 use pontoon_proto::Transfer;
 use pontoon_proto::volumes::RepositoryJob;
@@ -46,7 +46,11 @@ impl Attempt<'_> {
                 self.halt().await.map(|()| TaskStep::Copied([volume.clone()].into()))?
             }
             VolumeAction::Restore { snapshot, to: Some(to), until, from } => {
-                self.restore(from.as_ref().unwrap_or(self.app), *snapshot, *until, to).await?
+                let names = self.unpack(from.as_ref().unwrap_or(self.app), *snapshot, *until, to).await?;
+                // The archive outlives this host. Only the replaced files have the commits between here and the halt.
+                self.copier.try_to_archive(self.app).await;
+                self.halt().await?;
+                TaskStep::Copied(names)
             }
             VolumeAction::Move { .. } | VolumeAction::Restore { .. } => {
                 return Err(io::Error::other("no host was chosen"));
@@ -159,15 +163,18 @@ impl Attempt<'_> {
         Ok(TaskStep::Copied(names))
     }
 
-    /// The app keeps running until the restored data is complete.
-    async fn restore(
+    /// Writes the restored data into new folders while the app runs, and returns the names of their volumes.
+    async fn unpack(
         &self,
         source: &AppName,
         number: u32,
         until: Option<RecoveryTarget>,
         to: &HostName,
-    ) -> io::Result<TaskStep> {
+    ) -> io::Result<BTreeSet<String>> {
         let state = self.copier.feed.snapshot();
+        if let Some(replaced) = state.replaced_volumes(source, number) {
+            return self.copy_replaced(source, number, replaced, to).await;
+        }
         let snapshot = state.copies_of(source).and_then(|copies| copies.snapshot(number));
         let snapshot = snapshot.ok_or_else(|| io::Error::other("the snapshot is gone"))?;
         let names = if let Some(target) = until {
@@ -185,10 +192,26 @@ impl Attempt<'_> {
             send_to_host(self.copier.read(snapshot).await?, self.copier.tunnels.open(to, unpack).await?).await?;
             snapshot.volumes.clone()
         };
-        // So that another restore can undo this one.
-        self.copier.try_to_archive(self.app).await;
-        self.halt().await?;
-        Ok(TaskStep::Copied(names))
+        Ok(names)
+    }
+
+    async fn copy_replaced(
+        &self,
+        source: &AppName,
+        number: u32,
+        Replaced { host, folders, .. }: Replaced,
+        to: &HostName,
+    ) -> io::Result<BTreeSet<String>> {
+        let (tunnels, names) = (&self.copier.tunnels, folders.keys().cloned().collect());
+        // Their size is not known, so the host only checks its disk as it writes.
+        let sink = tunnels.open(to, Transfer::Unpack { folders: self.reserve(to, &names).await?, bytes: 0 }).await?;
+        // With `stopped`, the agent would wait for the app, which runs on other folders.
+        let files = tunnels.open(&host, Transfer::Pack { app: source.clone(), folders, stopped: false }).await?;
+        send_to_host(files.into_bytes(), sink).await?;
+        if self.copier.feed.look(|state| state.replaced_volumes(source, number)).is_none() {
+            return Err(io::Error::other("the files were pruned while they were copied; see `pontoon trash list`"));
+        }
+        Ok(names)
     }
 
     /// Loads a dump into new folders on `host`, and returns the names of their volumes.

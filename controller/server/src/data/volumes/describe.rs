@@ -51,6 +51,7 @@ pub(crate) fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData 
     let volumes = volumes.iter().filter(|volume| volume.app == *app).cloned().collect();
     AppData {
         app: app.clone(),
+        apps: state.apps_of_owner(app).into_iter().cloned().collect(),
         volumes,
         snapshots,
         leftovers,

@@ -8,7 +8,7 @@ use pontoon_api::data::volumes::{AppData, Prune, Volume};
 use pontoon_core::command::{self, TaskStep};
 use pontoon_core::data::volume_replica;
 use pontoon_model::accounts::Role;
-use pontoon_model::{AppName, EndedTask, Takeover, VolumeAction};
+use pontoon_model::{AppName, Takeover, TaskError, VolumeAction};
 
 use super::describe::{all, data};
 use super::owner::Owner;
@@ -88,7 +88,7 @@ pub(crate) async fn cancel(
     if matches!(task.action, VolumeAction::Failover { .. }) && task.halted {
         return Err(ApiError::conflict("the standby may already be promoted; wait for the failover to finish"));
     }
-    let step = TaskStep::Fail(EndedTask::CANCELLED.into());
+    let step = TaskStep::Fail(TaskError::Cancelled.into());
     cluster.change(key, command::AdvanceVolumeTask { app, attempt: task.attempt, step }).await
 }
 

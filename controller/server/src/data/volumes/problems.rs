@@ -85,8 +85,8 @@ fn blocks_drain(state: &State, VolumesRow { app, host, volumes }: &VolumesRow) -
     })
 }
 
-fn last_failure<'a>(state: &'a State, app: &AppName, action: &VolumeAction) -> Option<&'a String> {
-    state.copies_of(app)?.failures(action).next()?.error.as_ref()
+fn last_failure<'a>(state: &'a State, app: &AppName, action: &VolumeAction) -> Option<&'a str> {
+    Some(state.copies_of(app)?.failures(action).next()?.error.as_ref()?.as_str())
 }
 
 fn snapshot_failed(state: &State, app: &AppName) -> Option<Problem> {
@@ -262,6 +262,7 @@ mod tests {
             why: "it failed over".into(),
             delete_at: None,
             replaced_by_copy_of: None,
+            saved_as: None,
             has_writes_after: Some(Timestamp(number * 60_000 - 30_000)),
         };
         let problem = format!("{:?}", writes_lost(&[leftover(1), leftover(2)], &"shop".parse().unwrap()).unwrap());

@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use pontoon_core::State;
 use pontoon_core::command::{Advance, NoteDrill};
 use pontoon_core::data::postgres_replication::Members;
+use pontoon_model::operations::Cause;
 use pontoon_model::operations::drill::{Drill, Probe, Probed};
 use pontoon_model::{HostState, OperationId, SiteName, Timestamp};
 use pontoon_proto::members::MembershipRequest;
@@ -77,7 +78,7 @@ impl Operator {
         };
         let ended = match result {
             Ok(()) => self.propose(operation, Advance::Complete).await,
-            Err(why) => self.fail(operation, &why).await,
+            Err(why) => self.fail(operation, Cause::Other, &why).await,
         };
         if let Err(error) = ended {
             tracing::warn!(operation = %id, error = error.into_detail().message, "cannot store the end of a drill");

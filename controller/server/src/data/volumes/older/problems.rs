@@ -53,7 +53,7 @@ pub(crate) fn of_volumes(state: &State, VolumesRow { app, host, .. }: &VolumesRo
 fn error_of_last_restore<'a>(state: &'a State, app: &AppName) -> Option<&'a str> {
     let task = state.copies_of(app)?.ended.last()?;
     let uses_copy = matches!(task.action, VolumeAction::Restore { .. } | VolumeAction::UseReplica { .. });
-    task.error.as_deref().filter(|_| uses_copy)
+    uses_copy.then_some(task.error.as_ref()?.as_str())
 }
 
 fn to_newer(state: &State, app: &AppName) -> String {

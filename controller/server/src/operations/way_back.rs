@@ -1,0 +1,47 @@
+//! The commands that bring back the data which an operation has replaced.
+
+use pontoon_core::State;
+use pontoon_model::AppName;
+use pontoon_model::operations::{Kind, Operation, StepResult};
+
+pub(super) fn of(state: &State, operation: &Operation) -> Vec<String> {
+    let kind = operation.plan.kind;
+    // These replace only the empty files of a new service.
+    if matches!(kind, Kind::ForkService | Kind::CloneProject) {
+        return Vec::new();
+    }
+    operation.taken().filter_map(|(step, begun)| sentence(state, kind, step.app()?, begun.result?)).collect()
+}
+
+fn sentence(state: &State, kind: Kind, app: &AppName, result: StepResult) -> Option<String> {
+    let command = match result {
+        StepResult::Snapshot(_) | StepResult::SameImage => return None,
+        StepResult::Replaced(number) => {
+            state.replaced_volumes(state.data_owner(app), number)?;
+            // The app's release no longer fits that data.
+            if kind == Kind::RollBackWithData {
+                return Some(format!(
+                    "`pontoon db restore {app} {number} --into {:.34}-later` makes a database with all that {app} had \
+                     committed; without --into, {app} itself gets that back",
+                    app.as_str()
+                ));
+            }
+            format!("pontoon volume restore {number} --app {app}")
+        }
+        StepResult::ReplacedAt(at) => {
+            state
+                .copies_of(app)?
+                .restorable()
+                .find(|range| range.from <= at && (range.is_open || at <= range.until))?;
+            format!("pontoon db restore {app} --at {}", jiff::Timestamp::from_millisecond(at.0.cast_signed()).ok()?)
+        }
+        StepResult::ReplacedIntoDump => {
+            let dump = StepResult::DUMP;
+            return Some(format!(
+                "`pontoon exec --app {app} 'cat {dump}' </dev/null | pontoon db import {app} --replace --yes` brings \
+                 back the data that the last import has replaced"
+            ));
+        }
+    };
+    Some(format!("`{command}` brings back the replaced data"))
+}
