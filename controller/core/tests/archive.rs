@@ -263,7 +263,7 @@ fn first_base_backups_push_out_no_regular_one() {
     // Those on request count only then.
     world.tick(Deletion::KEPT);
     base(&mut world);
-    assert_eq!(kept(&world), [(10, Regular), (11, Regular), (9, Regular)]);
+    assert_eq!(kept(&world), [(10, Regular), (11, Regular), (12, Regular)]);
 }
 
 #[test]

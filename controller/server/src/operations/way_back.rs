@@ -6,10 +6,6 @@ use pontoon_model::operations::{Kind, Operation, StepResult};
 
 pub(super) fn of(state: &State, operation: &Operation) -> Vec<String> {
     let kind = operation.plan.kind;
-    // These replace only the empty files of a new service.
-    if matches!(kind, Kind::ForkService | Kind::CloneProject) {
-        return Vec::new();
-    }
     operation.taken().filter_map(|(step, begun)| sentence(state, kind, step.app()?, begun.result?)).collect()
 }
 

@@ -1,7 +1,7 @@
 //! Replaced volumes can be restored like a snapshot (docs/decisions/0062). They are not among the snapshots, so nothing
 //! takes them for the newest backup.
 
-use pontoon_model::operations::StepResult;
+use pontoon_model::operations::{Step, StepResult};
 use pontoon_model::{AppName, HostName, HostState, Location, RecoveryTarget, Replaced, SavedAs, VolumesRow};
 
 use crate::outcome::Rejected;
@@ -18,6 +18,11 @@ impl State {
 
     /// Gives a number to the volumes of `old` that `task` has just set aside.
     pub(super) fn number_replaced(&mut self, old: &VolumesRow, task: u64) {
+        // A fork replaces only the empty files of its new service.
+        let is_fork = |step: &Step| matches!(step, Step::Restore { service, .. } if *service == old.app);
+        if self.running_operations().filter_map(|operation| operation.current()).any(is_fork) {
+            return;
+        }
         let (number, mut has_any) = (self.next_snapshot_number(&old.app), false);
         self.change_copies(&old.app, |copies| {
             for (volume, folder) in old.folders().into_iter().filter(|(name, _)| old.volumes[name].has_files) {

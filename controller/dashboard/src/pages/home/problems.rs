@@ -48,7 +48,7 @@ fn remedy(problem: &Problem) -> Markup {
         BalancerDisconnected | DnsFailoverFailing => {
             ui::offer(Endpoint::ListBalancers, "/hosts#balancers", "Open the balancers")
         }
-        AppServosMissing | ProcessServosMissing | AppServerErrors | BaseImageStale => {
+        AppServosMissing | ProcessServosMissing | AppServerErrors | BaseImageStale | RenewalBlocked => {
             of_app(Tab::Logs, "Read the logs")
         }
         AppSlow | AppWaiting | ProcessOutOfMemory | MemberOutOfMemory => of_app(Tab::Scaling, "Check the scale"),
