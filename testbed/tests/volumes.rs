@@ -267,9 +267,9 @@ fn files_go_in_and_out_of_volumes_and_snapshots() -> Result<()> {
     ensure!(listed.contains("kept/a b") && listed.contains("kept/link"), "{listed}");
     ensure!(run(&["volume", "files", "kept/none"])?.failed(1)?.contains("has no"));
 
-    // One file comes back from the snapshot.
+    // One file comes back from the snapshot. Number 1 is the files that the import has replaced.
     cluster.run(&["exec", "--app", "diary", "rm '/data/a b'"])?.ok()?;
-    run(&["volume", "export", &local("one"), "--snapshot", "1", "--path", "kept/a b"])?.ok()?;
+    run(&["volume", "export", &local("one"), "--snapshot", "2", "--path", "kept/a b"])?.ok()?;
     run(&["cp", &local("one/a b"), ":/data"])?.ok()?;
     run(&["cp", ":/data", &local("back")])?.ok()?;
     ensure!(
@@ -315,10 +315,10 @@ fn damage_found_by_a_read_ends_the_repository(cluster: &Cluster, repository: &Pa
     volume(&["snapshot"])?.ok()?;
     let damage = "printf xxxx | dd of=$(ls -S data/*/* | head -1) bs=1 seek=2900000 conv=notrunc status=none";
     ensure!(std::process::Command::new("sh").args(["-ec", damage]).current_dir(repository).status()?.success());
-    let said = volume(&["export", export, "--snapshot", "2"])?.failed(1)?;
+    let said = volume(&["export", export, "--snapshot", "3"])?.failed(1)?;
     ensure!(said.contains("is damaged: a part of a file") && said.contains("nothing was written"), "{said}");
     cluster.until_problem("repository is damaged")?;
-    let said = volume(&["restore", "2", "--yes"])?.failed(1)?;
+    let said = volume(&["restore", "3", "--yes"])?.failed(1)?;
     ensure!(said.contains("is damaged") && said.contains("unchanged"), "{said}");
     volume(&["snapshot"])?.ok()?;
     volume(&["restore", "--yes"])?.ok().map(drop)

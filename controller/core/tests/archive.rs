@@ -20,16 +20,25 @@ fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
 
 /// The hosts `a`, `b` and `c`, and the service `db` on `a`, which keeps two backups and has begun its archive.
 fn world() -> World {
+    world_at(level::NEWEST)
+}
+
+fn world_at(level: u32) -> World {
+    let mut world = hosts_at(level);
+    service(&mut world, "db", &[Capability::WalArchive]);
+    begin(&mut world).unwrap();
+    world
+}
+
+pub(crate) fn hosts_at(level: u32) -> World {
     let mut world = World::new();
-    (2..=level::NEWEST).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+    (2..=level).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
     for host in ["a", "b", "c"] {
         world.host(host, "east", MemoryBytes::mib(4096));
         let incarnation = world.state.host(&name(host)).unwrap().incarnation;
         let facts = HostFacts { architecture: Some(name("amd64")), privileged: true, ..HostFacts::default() };
         world.apply(DescribeHost { host: name(host), incarnation, facts }).unwrap();
     }
-    service(&mut world, "db", &[Capability::WalArchive]);
-    begin(&mut world).unwrap();
     world
 }
 

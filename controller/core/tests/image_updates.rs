@@ -23,7 +23,10 @@ fn app() -> AppName {
 
 /// The app runs the image `sha256:old`.
 fn world(has_volume: bool) -> World {
-    let mut world = cluster(&["a/east", "b/west"]);
+    with_app(cluster(&["a/east", "b/west"]), has_volume)
+}
+
+fn with_app(mut world: World, has_volume: bool) -> World {
     world.apply(CreateApp { name: app() }).unwrap();
     let data = VolumeSettings { path: "/data".into(), ..Default::default() };
     let volumes = has_volume.then(|| ("data".to_owned(), data)).into_iter().collect();

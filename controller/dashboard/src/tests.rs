@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use pontoon_api::Endpoint::{self, *};
 
-const UNUSED: [(&[Endpoint], &str); 19] = [
+const UNUSED: [(&[Endpoint], &str); 18] = [
     (&[ProtectApp], "the former spelling of a lock"),
     (&[SetCloudflare, EndCloudflare], "set once for an apex domain; a failure shows as a problem"),
     (

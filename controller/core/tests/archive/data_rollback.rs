@@ -13,7 +13,11 @@ fn app() -> AppName {
 
 /// v1 is live, and has `db` attached.
 fn shop() -> World {
-    let mut world = world();
+    shop_at(level::NEWEST)
+}
+
+fn shop_at(level: u32) -> World {
+    let mut world = world_at(level);
     first_base(&mut world);
     world.apply(CreateApp { name: app() }).unwrap();
     let set = [("db".into(), Link { variable: Some("URL".into()), ..Link::to(name("db")) })].into();
@@ -148,8 +152,8 @@ fn a_migration_is_not_undone_twice() {
 
 #[test]
 fn a_hotfix_stops_the_rollback() {
-    for turns in 0..6 {
-        let mut world = shop();
+    for (turns, level) in (0..6).flat_map(|turns| [(turns, level::OPERATIONS), (turns, level::NEWEST)]) {
+        let mut world = shop_at(level);
         deploy(&mut world, "bad");
         let id = start_rollback(&mut world);
         (0..turns).for_each(|_| take_turn(&mut world, id));
