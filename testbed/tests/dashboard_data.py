@@ -115,7 +115,7 @@ def service(visitor: Visitor, folder: str) -> None:
     visitor.check()
     visitor.in_dialog("Move the volumes")
     # The only snapshot is then on the same host as the volume, so the cluster takes another.
-    visitor.until("Restore snapshot 2")
+    visitor.until("Restore snapshot 3")
     visitor.sees("it moved to")
     visitor.in_dialog("Fork cache", {"Name of the copy": "copy"})
     until_finished(visitor, "forking cache into copy")

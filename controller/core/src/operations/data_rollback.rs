@@ -7,6 +7,7 @@ use pontoon_model::{AppName, DeploymentId, RecoveryTarget, ReleaseNumber, Timest
 
 use super::released;
 use super::restore_points::{History, RestorePoint};
+use crate::apps::commands::RollbackFiles;
 use crate::apps::lifecycle::nothing_live;
 use crate::data::wal_archive;
 use crate::outcome::Rejected;
@@ -47,13 +48,18 @@ impl DataRollback {
             state.release(app, to).map(|row| row.number).ok_or_else(none)
         };
         let (row, to) = (state.app_or_reject(app)?, to.map(existing).transpose()?);
-        let history = History::of(state, &row, settled_release(state, app)?);
+        let live = settled_release(state, app)?;
+        let history = History::of(state, &row, live);
         let point = match choice {
             Choice::Only => history.only_candidate(to)?,
             Choice::Before(deployment) => history.find(|point| point.deployment == deployment)?,
             Choice::At(time) => history.find(|point| point.at == time)?,
         };
         let to = existing(history.release_for(&point, to)?)?;
+        // The data must not go back if the code cannot follow.
+        if to != live {
+            state.after(&[RollbackFiles { app: app.clone(), to: Some(to) }.into()])?;
+        }
         let attached =
             state.links_of(app).filter(|(_, link)| link.variable.is_some()).map(|(_, link)| link.app.clone());
         let (with_wal, unchanged): (Vec<_>, _) =
