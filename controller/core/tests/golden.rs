@@ -556,6 +556,18 @@ fn rows_with_ids(text: &mut Samples, deletion: Deletion) {
     row(text, "Undelete.variables", &Undelete { deletion: DeletionId(1), variables: [(name("web"), present)].into() });
 }
 
+fn rows_with_locks_and_holds(text: &mut Samples) {
+    let (at, Size { memory, cpu }) = (Timestamp(5), Size::default());
+    row(text, "ChangeProject.lock", &ChangeProject::lock(name("team"), true));
+    row(text, "Project.is_locked", &Project { is_locked: true, ..Project::new(name("team"), at) });
+    let (packages, variables) = (["postgis".into()].into(), ["A".into()].into());
+    let service = Some(ServiceSetup { kind: "postgres".into(), packages, memory, cpu, has_replicas: true, variables });
+    let snapshot = VolumeSnapshot::new(at, Location::on(&name("a"), "db/1".to_owned()), 1, Digest([1; 32]), [].into());
+    let snapshots = vec![VolumeSnapshot { service, ..snapshot }];
+    let copies = Copies { snapshots, held_until: [(2, at)].into(), ..Copies::default() };
+    row(text, "CopiesRow.held_until", &CopiesRow { app: name("db"), copies });
+}
+
 fn operation() -> operations::Operation {
     use operations::{Author, Backup, Begun, ImportSource, Kind, Plan, ServiceUpdate, Step, Stop};
     let service = || name::<AppName>("db");
@@ -1589,6 +1601,7 @@ fn golden_bytes_of_every_row() {
     };
     row(&mut text, "Deletion", &deletion);
     rows_with_ids(&mut text, deletion.clone());
+    rows_with_locks_and_holds(&mut text);
     row(&mut text, "TrashedRow", &pontoon_core::state::TrashedRow { deletion: deletion.id, record: vec![1, 2] });
     row(&mut text, "WebhooksRow", &WebhooksRow { hooks, notices: vec![notice], told });
     row(&mut text, "OpenPortsRow", &OpenPortsRow { host: name("a"), why: "why".into() });
