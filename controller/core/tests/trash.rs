@@ -167,6 +167,18 @@ fn pruned_snapshots_come_back_beside_newer_ones() {
 }
 
 #[test]
+fn a_successor_does_not_take_the_numbers_of_pruned_snapshots() {
+    let mut world = world();
+    ["shop", "db"].into_iter().for_each(|app| _ = destroy(&mut world, app));
+    let deletion = prune(&mut world, "db");
+    world.service("db", "old", ServiceSettings::default());
+    snapshot(&mut world, "db");
+    undelete(&mut world, deletion);
+    let numbers = world.state.copies_of(&name("db")).unwrap().snapshots.iter().map(|snapshot| snapshot.number);
+    assert_eq!(Vec::from_iter(numbers), [1, 2, 3]);
+}
+
+#[test]
 fn what_has_passed_to_others_meanwhile_stays_theirs() {
     let mut world = world();
     let (shop, _) = (destroy(&mut world, "shop"), destroy(&mut world, "db"));

@@ -302,6 +302,7 @@ fn a_locked_project_keeps_its_apps_and_data_also_those_that_come_later() {
     let commands = [
         Command::from(DestroyApp { name: name("later") }),
         PruneVolumes { app: name("files"), snapshots: true }.into(),
+        PruneVolumes { app: name("files"), snapshots: false }.into(),
         RemoveVolume { app: name("files"), volume: "data".into() }.into(),
         moving("files", "ours").into(),
         moving("moved", "default").into(),

@@ -15,7 +15,7 @@ impl State {
         if replaces_data(action) { self.check_not_held(owner) } else { Ok(()) }
     }
 
-    fn check_not_held(&self, owner: &AppName) -> Result<(), Rejected> {
+    pub(crate) fn check_not_held(&self, owner: &AppName) -> Result<(), Rejected> {
         self.running_operations().find(|other| self.holds_data(other, owner)).map_or(Ok(()), |other| Err(busy(other)))
     }
 

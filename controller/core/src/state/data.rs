@@ -156,7 +156,14 @@ impl State {
     }
 
     pub(crate) fn change_copies(&mut self, app: &AppName, change: impl FnOnce(&mut Copies)) {
-        let mut copies = self.copies_of(app).cloned().unwrap_or_default();
+        let mut copies = self.copies_of(app).cloned().unwrap_or_else(|| {
+            // Pruned snapshots and files keep their numbers, which commands have printed.
+            let pruned = self.with_trash().filter_map(|rows| rows.copies_of(app));
+            Copies {
+                snapshots_made: pruned.map(|copies| copies.snapshots_made).max().unwrap_or(0),
+                ..Copies::default()
+            }
+        });
         change(&mut copies);
         let is_empty = copies.snapshots.is_empty()
             && copies.leftovers.is_empty()

@@ -95,8 +95,11 @@ impl State {
             return self.prune_volumes(command);
         }
         let before = self.clone();
-        if *snapshots {
+        // The files that a removed database has set aside may be all that is left of it.
+        if *snapshots || self.is_left_data(app) {
             self.check_unprotected(app)?;
+        }
+        if *snapshots {
             self.make_idle(app)?;
             self.begin_new_history(app);
         }
@@ -110,6 +113,9 @@ impl State {
         });
         self.expire_leftovers(app);
         if pruned != Copies::default() {
+            if self.feature_level() >= RULES {
+                pruned.snapshots_made = before.copies_of(app).map_or(0, |copies| copies.snapshots_made);
+            }
             let mut rows = self.no_rows();
             rows.change_copies(app, |copies| *copies = pruned);
             self.put_into_trash(&before, before.new_deletion(Deleted::Files(app.clone())), rows);

@@ -114,8 +114,8 @@ impl State {
     pub(in crate::trash) fn restore_copies(&mut self, owner: &AppName, mut pruned: Copies) {
         self.change_copies(owner, |copies| {
             let numbers = copies.snapshots.iter().chain(&pruned.snapshots).map(|snapshot| snapshot.number);
-            copies.snapshots_made = numbers.fold(copies.snapshots_made, u32::max);
-            // Numbers begin again when nothing is left under a name.
+            copies.snapshots_made = numbers.fold(copies.snapshots_made.max(pruned.snapshots_made), u32::max);
+            // Below level 7, numbers began again when nothing was left under a name.
             for snapshot in &mut pruned.snapshots {
                 if copies.snapshot(snapshot.number).is_some() {
                     copies.snapshots_made += 1;
@@ -157,6 +157,7 @@ impl State {
     /// Puts the volumes that have taken the place of these into the trash.
     fn make_room_for(&mut self, coming: &VolumesRow, notes: &mut Notes) -> Result<(), Rejected> {
         let (owner, host) = (&coming.app, &coming.host);
+        self.check_not_held(owner)?;
         self.make_idle(owner)?;
         let Some(now) = self.volumes_of(owner).cloned() else { return Ok(()) };
         let (replaced, staying): (Vec<_>, Vec<_>) =

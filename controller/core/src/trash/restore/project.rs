@@ -44,6 +44,7 @@ impl State {
         // Its removal may have left a row, which people may have changed since.
         if let Some(left) = self.project(name) {
             row.variables = left.variables.clone().into_iter().chain(row.variables).collect();
+            row.is_locked = left.is_locked;
             row.shared.extend(left.shared.iter().cloned());
             if row.services.is_empty() && left.group.is_some() {
                 row.group.clone_from(&left.group);
