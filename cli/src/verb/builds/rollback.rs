@@ -53,7 +53,7 @@ pub async fn run(session: &Session, args: RollbackArgs) -> anyhow::Result<()> {
     let changed = session.client.send(call::rollback(&app, &Rollback { to, keep_env: args.keep_env })).await?;
     let what = match args.keep_env {
         true => "rolling back; the variables stay as they are",
-        false => "rolling back, with the variables of that release",
+        false => "rolling back, with the variables of that release; database URLs and shared variables stay",
     };
     if !args.wait.no_wait {
         output::note(what);

@@ -50,7 +50,7 @@ fn describe(conflict: &Conflict) -> Problem {
         Conflict::SharedHost { domain, app, other } => {
             let message = format!("{app} gets the requests for {domain}, but {other} of another project has that host");
             Problem::new(Severity::Warning, ProblemKind::ProjectsOverlap, domain, message).next_step(format!(
-                "run `pontoon domain remove {domain} --app {app}`, or confirm it with `pontoon domain add {domain} \
+                "run `pontoon domain remove {domain} --app {app}`, or confirm it with `pontoon domain create {domain} \
                  --app {app}`"
             ))
         }
