@@ -197,13 +197,15 @@ import() { # replace|if-empty LOADER
     check_empty "$1"
     # From here on, only the server knows what has happened if the connection breaks.
     trap drop_staging EXIT
-    switch_databases "$aside" "$1"
+    switch_databases "$aside" "$1" >/tmp/switched
     if [ "$1" != replace ] && has_objects "$aside"; then
         echo "what an app has created during the import is kept in the database $aside" >&2
     else
         sql -c "DROP DATABASE $aside (FORCE)" || echo "the old data is still in the database $aside; drop it" >&2
     fi
     report_left_out </tmp/left-out
+    # The cluster gets only the last lines.
+    cat /tmp/switched
 }
 
 case $1 in
