@@ -38,14 +38,3 @@ fn an_import_records_the_moment_of_its_switch() {
     }
     assert_eq!(operation(&world, id).begun.pop().unwrap().result, Some(StepResult::ReplacedAt(Timestamp(1234))));
 }
-
-#[test]
-fn copies_that_return_get_numbers_of_their_own() {
-    let mut world = world();
-    first_base(&mut world);
-    restore(&mut world, 1);
-    let (mut present, mut returning) = (copies(&world), copies(&world));
-    present.renumber(&mut returning);
-    assert_eq!((returning.snapshots[0].number, present.snapshots_made), (3, 4));
-    assert!(Replaced::find(&returning.leftovers, 4).is_some());
-}

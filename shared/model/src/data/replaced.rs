@@ -1,11 +1,11 @@
 //! Volumes that a restore, an import or a failover has replaced (docs/decisions/0062).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Copies, HostName, Leftover, Place, Timestamp};
+use crate::{HostName, Leftover, Place, Timestamp};
 
 /// How to restore files that were set aside.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -38,27 +38,5 @@ impl Replaced {
             }
         }
         found
-    }
-}
-
-impl Copies {
-    fn numbers(&mut self) -> impl Iterator<Item = &mut u32> {
-        let replaced = self.leftovers.iter_mut().filter_map(|one| Some(&mut one.saved_as.as_mut()?.number));
-        self.snapshots.iter_mut().map(|snapshot| &mut snapshot.number).chain(replaced)
-    }
-
-    /// Gives new numbers to what returns from the trash, where its own are taken. Numbers begin again when nothing is
-    /// left under a name.
-    pub fn renumber(&mut self, returning: &mut Self) {
-        let taken = BTreeSet::from_iter(self.numbers().map(|number| *number));
-        let all = returning.numbers().map(|number| *number).chain(taken.iter().copied());
-        self.snapshots_made = all.fold(self.snapshots_made, u32::max);
-        let mut new = BTreeMap::new();
-        for number in returning.numbers().filter(|number| taken.contains(number)) {
-            *number = *new.entry(*number).or_insert_with(|| {
-                self.snapshots_made += 1;
-                self.snapshots_made
-            });
-        }
     }
 }
