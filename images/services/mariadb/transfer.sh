@@ -15,6 +15,10 @@ readonly other_users="SELECT DISTINCT concat('-- pontoon:left-out the user ', js
     WHERE user <> 'app' AND host <> 'localhost'"
 # The same afterwards, until the next import.
 readonly replaced=/data/replaced-by-import.sql
+# Ends the clients that wait to write.
+readonly disconnect="EXECUTE IMMEDIATE 'BEGIN NOT ATOMIC DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
+    FOR client IN (SELECT id FROM information_schema.processlist WHERE state LIKE ''Waiting for%lock'')
+    DO KILL CONNECTION client.id; END FOR; END';"
 
 dump_app() { mariadb-dump "${client[@]}" --host "$host" "${whole[@]}" app; }
 
@@ -100,6 +104,48 @@ check_empty() { # replace|if-empty
 
 refill() { sql -e "DROP DATABASE IF EXISTS app; $create" && load "$1"; } # FILE
 
+# Runs statements in the coprocess, which keeps their locks. It exits at the first error.
+in_session() { # SQL
+    local line
+    printf '%s\n' "$1" "SELECT 'pontoon:done';" >&6
+    while IFS= read -r line <&7; do
+        [ "$line" != pontoon:done ] || return 0
+        printf '%s\n' "$line"
+    done
+    return 1
+}
+
+# Each table's name, followed by SUFFIX, with commas between them.
+tables() { # SUFFIX
+    # shellcheck disable=SC2016 # SQL's quotes
+    in_session 'SELECT coalesce(group_concat(concat("`", replace(table_name, "`", "``"), "`'"$1"'")), "")
+        FROM information_schema.tables WHERE table_schema = "app" AND table_type NOT IN ("VIEW", "SEQUENCE");'
+}
+
+# Dumps the data into $old, and drops the tables before anybody can write again, so that the dump has every commit.
+# A dump needs a read lock and dropping a write lock; checksums show whether a client has slipped in between the two.
+set_aside() {
+    local names locks before after
+    coproc session { sql --unbuffered --skip-reconnect app; }
+    exec 6>&"${session[1]}" 7<&"${session[0]}"
+    in_session "SET sql_mode = '', lock_wait_timeout = 60, wait_timeout = 172800, foreign_key_checks = 0;"
+    for _ in 1 2 3; do
+        in_session 'UNLOCK TABLES; FLUSH TABLES WITH READ LOCK;'
+        names=$(tables '')
+        locks=$(tables ' WRITE')
+        dump_app >$old.new
+        sync $old.new
+        before=$(in_session "${names:+CHECKSUM TABLE $names;}")
+        after=$(in_session "$disconnect UNLOCK TABLES; ${names:+LOCK TABLES $locks; CHECKSUM TABLE $names;}")
+        [ "$before" = "$after" ] || continue
+        mv $old.new $old
+        trap - EXIT
+        in_session "${names:+DROP TABLE $names;} UNLOCK TABLES;"
+        return
+    done
+    fail "apps keep writing to the database, so its data could not be saved; stop them, and try again"
+}
+
 import() { # replace|if-empty READER
     local create
     exec 8</data/mariadb
@@ -112,10 +158,7 @@ import() { # replace|if-empty READER
     rehearse
     check_empty "$1"
     create=$(sql -e 'SHOW CREATE DATABASE app' | cut -f2)
-    dump_app >$old.new
-    sync $old.new
-    mv $old.new $old
-    trap - EXIT
+    set_aside
     if ! refill /tmp/import.sql; then
         refill $old || fail "the database is incomplete; its old data is in $old"
         rm $old

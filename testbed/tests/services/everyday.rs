@@ -391,8 +391,17 @@ fn mariadb_keeps_large_rows_and_settings_and_imports_dumps() -> Result<()> {
         let refused = import(bad)?.failed(1)?;
         ensure!(refused.contains(cause) && sql("SELECT a FROM v")? == "changed", "{refused}");
     }
+    sql("CREATE TABLE `or``ders` (n int)")?;
+    let write = "export MYSQL_PWD=$SERVICE_PASSWORD; for n in $(seq 20000); do \
+                 mariadb -h 127.0.0.1 -u app app -e 'INSERT INTO `or``ders` VALUES (1)' || break; echo; done >/tmp/acks";
+    let mut writer = Running(cluster.command(&["exec", "--app", "db", write])?.stdin(Stdio::null()).spawn()?);
     import(&dump)?.ok()?;
     ensure!(sql("SELECT a FROM v")? == "kept 🛟");
+    writer.0.wait()?;
+    let read = |command| cluster.run(&["exec", "--app", "db", command])?.ok();
+    import(&read("cat /data/replaced-by-import.sql")?)?.ok()?;
+    let (acknowledged, saved) = (read("wc -l </tmp/acks")?, sql("SELECT count(*) FROM `or``ders`")?);
+    ensure!(saved != "0" && saved == acknowledged.trim(), "{saved} of {acknowledged} rows came back");
     Ok(())
 }
 
