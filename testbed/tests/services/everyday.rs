@@ -393,7 +393,8 @@ fn mariadb_keeps_large_rows_and_settings_and_imports_dumps() -> Result<()> {
     }
     sql("CREATE TABLE `or``ders` (n int)")?;
     let write = "export MYSQL_PWD=$SERVICE_PASSWORD; for n in $(seq 20000); do \
-                 mariadb -h 127.0.0.1 -u app app -e 'INSERT INTO `or``ders` VALUES (1)' || break; echo; done >/tmp/acks";
+                 mariadb -h 127.0.0.1 -u app app -e 'INSERT INTO `or``ders` VALUES (1)' || break; \
+                 echo; done >/tmp/acks";
     let mut writer = Running(cluster.command(&["exec", "--app", "db", write])?.stdin(Stdio::null()).spawn()?);
     import(&dump)?.ok()?;
     ensure!(sql("SELECT a FROM v")? == "kept 🛟");

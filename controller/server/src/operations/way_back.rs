@@ -16,10 +16,10 @@ fn sentence(state: &State, kind: Kind, app: &AppName, result: StepResult) -> Opt
             state.replaced_volumes(state.data_owner(app), number)?;
             // The app's release no longer fits that data.
             if kind == Kind::RollBackWithData {
+                let copy = name_of_copy(state, app, number);
                 return Some(format!(
-                    "`pontoon db restore {app} {number} --into {:.34}-later` makes a database with all that {app} had \
-                     committed; without --into, {app} itself gets that back",
-                    app.as_str()
+                    "`pontoon db restore {app} {number} --into {copy}` makes a database with all that {app} had \
+                     committed; without --into, {app} itself gets that back"
                 ));
             }
             format!("pontoon volume restore {number} --app {app}")
@@ -40,4 +40,11 @@ fn sentence(state: &State, kind: Kind, app: &AppName, result: StepResult) -> Opt
         }
     };
     Some(format!("`{command}` brings back the replaced data"))
+}
+
+/// The advice of an earlier rollback may have taken the usual one.
+fn name_of_copy(state: &State, service: &AppName, number: u32) -> String {
+    let usual = format!("{:.28}-later", service.as_str());
+    let is_taken = usual.parse().is_ok_and(|name| state.app(&name).is_some() || state.has_data(&name));
+    if is_taken { format!("{usual}-{number}") } else { usual }
 }

@@ -23,6 +23,8 @@ use crate::{scale, wait};
 const START_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// How long the task may be unknown to a controller that lags behind.
 const APPEAR_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a compose service may keep crashing because another one is still starting.
+const DEPENDENCY_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
@@ -119,6 +121,11 @@ pub(crate) async fn restore_from(
             utc(at)
         ));
     }
+    if let Some(files) = before.snapshots.iter().find(|one| one.number == snapshot && one.dump_of.is_none()) {
+        for volume in before.volumes.iter().filter(|volume| !files.volumes.contains(&volume.name)) {
+            output::note(&format!("note: snapshot {snapshot} does not have the volume {}", volume.name));
+        }
+    }
     wait::warn_before_restart(&session.client, &before.apps).await;
     args.yes.confirm(app, &effect)?;
     let data = run(session, app, VolumeAction::Restore { snapshot, to: args.to, until, from: None }).await?;
@@ -196,7 +203,12 @@ pub(super) async fn follow(
         }
         if !matches!(action, VolumeAction::Snapshot | VolumeAction::Destroy | VolumeAction::Failover { .. }) {
             progress.now(&format!("starting {app} on {}", host(&data)));
-            until_running(session, app).await?;
+            // Released controllers do not list the apps.
+            let apps = if data.apps.is_empty() { std::slice::from_ref(app) } else { &data.apps };
+            let patience = if apps.len() > 1 { DEPENDENCY_TIMEOUT } else { Duration::ZERO };
+            for app in apps {
+                until_running(session, app, patience).await?;
+            }
         }
         Ok(data)
     };
@@ -230,7 +242,8 @@ async fn until_ended(session: &Session, app: &AppName, id: u64, progress: &Progr
     )
 }
 
-async fn until_running(session: &Session, name: &AppName) -> anyhow::Result<()> {
+/// Servos may exit and start again during `patience`.
+async fn until_running(session: &Session, name: &AppName, patience: Duration) -> anyhow::Result<()> {
     let started = Instant::now();
     loop {
         let app = match session.client.send(call::show_app(name)).await {
@@ -247,7 +260,8 @@ async fn until_running(session: &Session, name: &AppName) -> anyhow::Result<()> 
         {
             return Ok(());
         }
-        if count(&[ServoState::Exited]) > 0 || started.elapsed() > START_TIMEOUT {
+        let has_crashed = count(&[ServoState::Exited]) > 0 && started.elapsed() >= patience;
+        if has_crashed || started.elapsed() > START_TIMEOUT {
             bail!(
                 "the data is in place, but {name} does not start; `pontoon ps --app {name}` and `pontoon logs --app {name}` say why"
             );

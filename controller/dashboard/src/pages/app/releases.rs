@@ -79,7 +79,11 @@ fn list(app: &AppName, releases: &[Release], effect: &str) -> Markup {
                 div.actions {
                     @if let Some(id) = release.deployment { a.button href={ "/apps/" (app) "/deployments/" (id.0) } { "Details" } }
                     @if release.state == Some(ReleaseState::Replaced) {
-                        (back.dialog(format!("The app gets the code and the variables of {}; its data, database URLs and shared variables stay. {effect}", release.number)))
+                        (back.dialog(format!(
+                            "The app gets the code and the variables of {}; its data, database URLs and shared \
+                             variables stay. {effect}",
+                            release.number
+                        )))
                     }
                 }
             }

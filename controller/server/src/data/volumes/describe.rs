@@ -20,6 +20,7 @@ pub(crate) async fn all(api: &Api, state: &State) -> Vec<Volume> {
 pub(crate) fn volumes(state: &State, row: &VolumesRow, usage: &[ReportedUsage]) -> Vec<Volume> {
     let volume = |(name, volume): (&String, &pontoon_model::Volume)| {
         let settings = state.releases_with_volumes(&row.app).find_map(|release| release.settings.volumes.get(name));
+        let mut snapshots = state.copies_of(&row.app).into_iter().flat_map(|copies| &copies.snapshots);
         Volume {
             app: row.app.clone(),
             name: name.clone(),
@@ -29,7 +30,7 @@ pub(crate) fn volumes(state: &State, row: &VolumesRow, usage: &[ReportedUsage]) 
             in_use: settings.is_some(),
             used: volume_size(usage, row, name),
             size: settings.and_then(|settings| settings.size()),
-            last_snapshot: last_snapshot(state, &row.app),
+            last_snapshot: snapshots.rfind(|one| one.dump_of.is_some() || one.volumes.contains(name)).map(|one| one.at),
         }
     };
     row.volumes.iter().map(volume).collect()
