@@ -301,8 +301,14 @@ impl State {
             // Nothing has restored the app's variables.
             app.env = old.env.clone();
         }
-        if let Reply::Release { deployment, .. } = self.make_release(app, release)
-            && let Some(row) = self.deployments.get(&deployment).cloned()
+        let reply = self.make_release(app, release);
+        self.skip_release_command(&reply);
+    }
+
+    /// For the deployment that has just been started, if any.
+    pub(crate) fn skip_release_command(&mut self, reply: &Reply) {
+        if let Reply::Release { deployment, .. } = reply
+            && let Some(row) = self.deployments.get(deployment).cloned()
         {
             self.put_deployment(Deployment { phase: Phase::Starting, ..Deployment::clone(&row) });
         }

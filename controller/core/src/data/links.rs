@@ -59,6 +59,11 @@ impl State {
             Reply::Done if has_new_names => {
                 Ok(Reply::Deployment(self.begin_deployment(name, live.release, Phase::Starting)))
             }
+            // A migration cannot run without its database.
+            reply if has_new_values && env.is_empty() && self.feature_level() >= crate::level::RULES => {
+                self.skip_release_command(&reply);
+                Ok(reply)
+            }
             reply => Ok(reply),
         }
     }

@@ -121,8 +121,14 @@ pub fn undelete(after: &State, deletion: &Deletion, apps: Vec<AppName>, author: 
     steps.push(Step::Undelete { what: deletion.what.clone(), apps: apps.clone() });
     let is_stopped =
         |app: &AppName| after.app(app).is_none_or(|app| app.live.is_none() || is_scaled_to_zero(after, app));
-    let replicated = apps.into_iter().filter(|app| after.replication_of(app).is_some() && !is_stopped(app));
-    steps.extend(replicated.map(|service| Step::Replicate { service }));
+    let running = apps.iter().filter(|app| !is_stopped(app));
+    // Otherwise a restore or a rescue would take the data of a namesake for the newest.
+    let outdated = running.clone().filter(|app| !after.snapshots_of_successor(deletion, app).is_empty());
+    let mut by_owner = BTreeMap::from_iter(outdated.map(|app| (after.data_owner(app), app.clone())));
+    by_owner.retain(|owner, _| after.volumes_of(owner).is_some());
+    steps.extend(by_owner.into_values().map(|service| Step::BackUp { service }));
+    let replicated = running.filter(|app| after.replication_of(app).is_some());
+    steps.extend(replicated.cloned().map(|service| Step::Replicate { service }));
     Plan { kind: Kind::Undelete, app, project, author, steps, created: Vec::new() }
 }
 

@@ -56,7 +56,7 @@ fn forbidden_targets<'a>(state: &'a State, name: &'a AppName) -> impl Iterator<I
 }
 
 impl State {
-    /// For links that the sender asks for by name. Tokens of the cluster have no roles, and the API checks their scopes.
+    /// For links that the sender asks for by name. Tokens of the cluster have no roles; the API checks their scopes.
     pub(crate) fn permit_links_to<'a>(&mut self, app: &AppName, targets: impl Iterator<Item = &'a AppName>) {
         let has_role = |to: &&AppName| self.actor.as_ref().is_none_or(|person| self.may_develop(person, to));
         let new = Vec::from_iter(targets.filter(has_role).filter_map(|to| other_project(self, app, to)));

@@ -173,3 +173,37 @@ fn a_replicated_service_comes_back_with_its_replicas() {
     assert_eq!(undelete(&mut world, deletion), "");
     assert!(!world.state.replication_of(&name("pg")).unwrap().members.is_empty());
 }
+
+#[test]
+fn neither_a_returning_attachment_nor_a_detached_one_runs_the_migration() {
+    let mut world = world();
+    world.build_of(&name("shop"), &["web", "release"]).unwrap();
+    world.converge();
+    let app = destroy(&mut world, "shop");
+    set(&mut world, "db", ServiceSettings::PASSWORD, "second");
+    let database = destroy(&mut world, "db");
+    undelete(&mut world, app);
+    assert!(world.state.live_release(&name("shop")).unwrap().processes.contains_key(&ProcessName::release()));
+    let detach =
+        ChangeLinks { app: name("shop"), set: [].into(), unset: vec!["db".into()], env: [].into(), stage: false };
+    for command in [Command::from(with_variables(&world.state, database)), detach.into()] {
+        world.apply(command).unwrap();
+        let deployment = world.state.app(&name("shop")).unwrap().deployment.unwrap();
+        assert_eq!(world.state.deployment(deployment).unwrap().phase, Phase::Starting);
+        world.converge();
+    }
+}
+
+#[test]
+fn the_backup_of_a_namesake_is_named_and_does_not_stay_the_newest() {
+    let mut world = world();
+    let [_, original] = ["shop", "db"].map(|app| destroy(&mut world, app));
+    world.service("db", "old", ServiceSettings::default());
+    snapshot(&mut world, "db");
+    destroy(&mut world, "db");
+    let deletion = world.state.deletion(original).unwrap().clone();
+    assert_eq!(undelete(&mut world, original), "these snapshots are of the db that existed in between: 3");
+    let author = operations::Author::Cluster;
+    let plan = pontoon_core::operations::steps::undelete(&world.state, &deletion, vec![name("db")], author);
+    assert_eq!(plan.steps.last(), Some(&operations::Step::BackUp { service: name("db") }));
+}

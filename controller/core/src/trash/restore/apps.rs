@@ -2,7 +2,7 @@
 //! their database is up. The release command has run on that data already.
 
 use pontoon_model::git::GitRow;
-use pontoon_model::{App, AppName, Build, DeletionId, Deployment, Domain, Layout, LogDrain, PortRow, Release, Webhook};
+use pontoon_model::{App, AppName, Build, Deletion, Deployment, Domain, Layout, LogDrain, PortRow, Release, Webhook};
 
 use crate::data::{postgres_replication, volumes};
 use crate::observability::commands::{PutLogDrain, PutWebhook};
@@ -15,15 +15,18 @@ use crate::trash::commands::PresentVariables;
 use crate::trash::tables::AppTables;
 
 impl State {
-    pub(super) fn check_name_is_free(&self, app: &App, id: DeletionId) -> Result<(), Rejected> {
-        let name = &app.name;
-        let is_foreign_group = self.group_named(name).is_some_and(|row| row.name != app.project_name());
-        if self.app(name).is_none() && !is_foreign_group {
-            return Ok(());
+    pub(super) fn check_name_is_free(&self, name: &AppName, deletion: &Deletion) -> Result<(), Rejected> {
+        let is_foreign = self.is_used_by_other_than(name, deletion.owner);
+        if self.app(name).is_none() {
+            return if is_foreign { Err(self.belongs_to_another(name, deletion)) } else { Ok(()) };
         }
+        let way_out = match is_foreign {
+            true => "another project has it, and would have to remove that app and all its data",
+            false => "remove the app or database that has it now",
+        };
         Err(Rejected::conflict(format!(
-            "the name {name} is in use again; remove the app, database or project that has it now, then run \
-             `pontoon trash restore {id}`"
+            "the name {name} is in use again; {way_out}. Then run `pontoon trash restore {}`",
+            deletion.id
         )))
     }
 

@@ -11,7 +11,7 @@ use crate::trash::Notes;
 const REPLACED: &str = "a volume from the trash replaced it";
 
 impl State {
-    /// With the data of it that was deleted later: whoever removes an app often goes on to remove and prune its volumes.
+    /// With its data that was deleted later: whoever removes an app often goes on to remove and prune its volumes.
     pub(super) fn restore_data(&mut self, item: &Trashed, notes: &mut Notes) -> Result<(), Rejected> {
         let mut items = Vec::new();
         for id in self.later_deletions_of_data(item) {
@@ -21,11 +21,7 @@ impl State {
         for Trashed { deletion, rows } in items.iter().rev().map(|later| &**later).chain([item]) {
             for owner in BTreeSet::from_iter(rows.copies.keys().chain(rows.volumes.keys())) {
                 if self.is_used_by_other_than(owner, deletion.owner) {
-                    return Err(Rejected::conflict(format!(
-                        "{owner} belongs to another project now, which must not get {}; free the name, then run \
-                         `pontoon trash restore {}`",
-                        deletion.what, item.deletion.id
-                    )));
+                    return Err(self.belongs_to_another(owner, &item.deletion));
                 }
                 if let Some(pruned) = rows.copies_of(owner) {
                     self.restore_copies(owner, pruned.clone());
@@ -64,6 +60,24 @@ impl State {
             Some(project) => self.give_data(name, &project),
             None => self.orphan_data(name, deletion.owner),
         }
+    }
+
+    pub(super) fn belongs_to_another(&self, name: &AppName, Deletion { id, what, .. }: &Deletion) -> Rejected {
+        let way_out = match self.is_left_data(name) {
+            true => format!(
+                "That project has left data under the name; `pontoon volume remove VOLUME --app {name}` and `pontoon \
+                 volume prune --snapshots --app {name}` put that into the trash"
+            ),
+            false => {
+                "If the app was moved, move it back with `pontoon app move`; otherwise that project has to remove \
+                      it and its data"
+                    .to_owned()
+            }
+        };
+        Rejected::conflict(format!(
+            "{name} belongs to another project now, which must not get {what}. {way_out}. Then run `pontoon trash \
+             restore {id}`"
+        ))
     }
 
     /// Whether an app, a group or data of another project has the name.
@@ -172,7 +186,10 @@ impl State {
         for name in replaced {
             let running = self.volume_users(owner).filter_map(|servo| self.release(&servo.app, servo.release));
             if let Some(user) = Vec::from_iter(running).iter().find(|one| one.settings.volumes.contains_key(name)) {
-                return Err(Rejected::conflict(format!("{0} runs on other files now; scale {0} to 0 first", user.app)));
+                return Err(Rejected::conflict(format!(
+                    "{0} runs on other files now; scale {0} to 0 first, and wait until `pontoon ps --app {0}` is empty",
+                    user.app
+                )));
             }
             let before = self.clone();
             self.dissolve_members(owner, REPLACED);

@@ -94,7 +94,9 @@ impl State {
             return Ok(());
         }
         self.check_not_deploying(&app)?;
-        self.deploy_env(name, changed, true).map(drop)
+        let reply = self.deploy_env(name, changed, true)?;
+        self.skip_release_command(&reply);
+        Ok(())
     }
 
     /// A servo knows only the internal names that it was created with.

@@ -7,6 +7,7 @@ pub(super) mod apps;
 mod data;
 mod links;
 mod project;
+mod successors;
 
 use pontoon_model::{AppName, Deleted, DeletionId, Link};
 
@@ -56,10 +57,11 @@ impl State {
             Deleted::Project(name) => self.restore_project(&item, name, &mut notes)?,
             _ => self.check_project_is_there(&item)?,
         }
-        rows.apps().try_for_each(|app| self.check_name_is_free(app, id))?;
+        rows.apps().try_for_each(|app| self.check_name_is_free(&app.name, deletion))?;
         self.restore_data(&item, &mut notes)?;
         rows.apps().try_for_each(|app| self.restore_app(app, rows, &mut notes))?;
         let links = self.returning_links(&item, &mut notes);
+        notes.extend(self.notes_on_successors(deletion, rows));
         if deletion.tokens > 0 {
             let what = &deletion.what;
             notes.push(format!("the tokens for {what} stay revoked; `pontoon token create` makes new ones"));

@@ -68,8 +68,8 @@ impl State {
         Ok(())
     }
 
-    fn check_project_names_are_free(&self, row: &Project, Deletion { id, .. }: &Deletion) -> Result<(), Rejected> {
-        let name = &row.name;
+    fn check_project_names_are_free(&self, row: &Project, deletion: &Deletion) -> Result<(), Rejected> {
+        let (name, id) = (&row.name, deletion.id);
         if self.project(name).is_some_and(|now| now.id != row.id) || self.apps_in(name).next().is_some() {
             return Err(Rejected::conflict(format!(
                 "there is a project {name} again; remove that first, then run `pontoon trash restore {id}`"
@@ -77,11 +77,7 @@ impl State {
         }
         match row.group.as_ref().filter(|group| self.is_used_by_other_than(&group.name, Some(row.id))) {
             None => Ok(()),
-            Some(group) => Err(Rejected::conflict(format!(
-                "another project uses the name {0} now, or has left data under it; see `pontoon volume show --app \
-                 {0}`, free the name, then run `pontoon trash restore {id}`",
-                group.name
-            ))),
+            Some(group) => Err(self.belongs_to_another(&group.name, deletion)),
         }
     }
 

@@ -1,0 +1,51 @@
+//! Data is kept by name, so an app that had the name meanwhile has added its snapshots, or used the same volumes.
+
+use std::collections::BTreeSet;
+
+use pontoon_model::{AppName, Deleted, Deletion};
+
+use crate::state::State;
+use crate::trash::Notes;
+
+impl State {
+    /// The numbers of the snapshots that were taken under the name of a restored app while it was in the trash.
+    pub(crate) fn snapshots_of_successor(&self, deletion: &Deletion, app: &AppName) -> Vec<u32> {
+        let copies = self.own_data_name(deletion, app).and_then(|owner| self.copies_of(owner));
+        let snapshots = copies.into_iter().flat_map(|copies| &copies.snapshots);
+        snapshots.filter(|snapshot| snapshot.at > deletion.at).map(|snapshot| snapshot.number).collect()
+    }
+
+    /// `None` if the data has stayed in use: that of another app, or of the group that a single service has left.
+    fn own_data_name<'a>(&'a self, deletion: &Deletion, app: &'a AppName) -> Option<&'a AppName> {
+        match &deletion.what {
+            Deleted::App(name) if name == app && self.group_of(app).is_none() => Some(app),
+            Deleted::Project(_) => Some(self.data_owner(app)),
+            Deleted::App(_) | Deleted::Volume(_) | Deleted::Files(_) => None,
+        }
+    }
+
+    pub(super) fn notes_on_successors(&self, deletion: &Deletion, rows: &Self) -> Notes {
+        let mut notes = BTreeSet::new();
+        let has_successor = self.trash().any(|later| later.id > deletion.id && later.what == deletion.what);
+        for app in rows.apps.keys() {
+            let Some(owner) = self.own_data_name(deletion, app) else { continue };
+            let numbers = Vec::from_iter(self.snapshots_of_successor(deletion, app).iter().map(u32::to_string));
+            if has_successor && !numbers.is_empty() {
+                let numbers = numbers.join(", ");
+                notes.insert(format!("these snapshots are of the {owner} that existed in between: {numbers}"));
+            }
+            if rows.volumes_of(owner).is_some() {
+                continue;
+            }
+            let leftovers = self.copies_of(owner).into_iter().flat_map(|copies| &copies.leftovers);
+            let replaced = leftovers.filter(|one| one.since > deletion.at).filter_map(|one| one.saved_as.as_ref());
+            if let Some(number) = replaced.map(|saved| saved.number).min() {
+                notes.insert(format!(
+                    "the files of {owner} were replaced while it was in the trash; `pontoon volume restore {number} \
+                     --app {owner}` brings back those from before that"
+                ));
+            }
+        }
+        Vec::from_iter(notes)
+    }
+}
