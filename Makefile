@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo program test-binaries test-images test next-level released test-slow test-ansible test-install test-arm64 test-compose torture verify sim fuzz setup images build dist package release client-macos publish ci advisories check lint rustdoc book fix bench soak
+.PHONY: help demo program test-binaries test-images test next-level released test-slow test-ansible test-install test-arm64 test-compose torture verify sim model fuzz setup images build dist package release client-macos publish ci advisories check lint rustdoc book fix bench soak
 
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
@@ -86,11 +86,15 @@ torture: setup test-binaries ## faults from seeds on the whole product: SEEDS=1-
 verify: export PONTOON_REQUIRE_DOCKER = 1
 verify: export PONTOON_REQUIRE_DISKS = 1
 verify: export PONTOON_REQUIRE_RELEASED_DATA = 1
-verify: check test test-slow sim fuzz test-compose test-arm64 torture ## all that a release needs; takes most of a day, and root
+verify: check test test-slow sim model fuzz test-compose test-arm64 torture ## all that a release needs; takes most of a day, and root
 
 sim: ## thousands of simulated clusters: PONTOON_SIM_SEEDS=how many, or PONTOON_SIM_SEED=which one to replay
 	PONTOON_SIM_SEEDS=$${PONTOON_SIM_SEEDS:-5000} $(CARGO) test --locked --profile sim -p pontoon-consensus --lib \
 		simulation:: -- --nocapture --test-threads=1
+
+model: ## a million random commands and faults on the core: PONTOON_MODEL_STEPS=how many, PONTOON_MODEL_SEED=the first
+	PONTOON_MODEL_STEPS=$${PONTOON_MODEL_STEPS:-1000000} $(CARGO) test --locked --profile sim -p pontoon-core \
+		--test it model:: -- --nocapture
 
 fuzz: ## feed the balancer's parsers with whatever the fuzzer makes up, FUZZ_SECONDS each
 	hack/fuzz.sh

@@ -135,7 +135,7 @@ fn resealed(place: SecretPlace) -> Resealed {
     Resealed { place, from: "b".into(), to: Secret::sealed(SealingKeyId(2), &[9; Secret::SEAL + 1]) }
 }
 
-fn commands() -> Vec<Command> {
+pub(crate) fn commands() -> Vec<Command> {
     let app: AppName = name("web");
     let host: HostName = name("a");
     let capacity = Capacity { memory: MemoryBytes::mib(1), cpu: CpuMillis(2000) };

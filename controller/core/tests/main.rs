@@ -14,6 +14,7 @@ mod firewall;
 mod git;
 mod golden;
 mod image_updates;
+mod model;
 mod older_disks;
 mod operations;
 mod outages;

@@ -1,0 +1,68 @@
+//! The commands of `pontoon volume`.
+
+use pontoon_core::command::*;
+use pontoon_core::data::volume_replica;
+use pontoon_core::operations::steps;
+
+use super::*;
+use crate::model::cluster::person;
+
+pub fn volume_owner(cluster: &Cluster, dice: &mut Dice) -> Option<AppName> {
+    dice.named(cluster.state.volumes().map(|row| row.app.clone()))
+}
+
+/// A name with snapshots or leftovers. Its app may be gone.
+pub fn data_owner(cluster: &Cluster, dice: &mut Dice) -> Option<AppName> {
+    dice.named(cluster.state.copies().map(|row| row.app.clone()))
+}
+
+pub fn start_task(cluster: &mut Cluster, app: AppName, action: VolumeAction) -> Option<()> {
+    let plan = steps::volume_task(&cluster.state, &app, action.clone(), person());
+    cluster.start(format!("{app}: {action}"), plan, Some(vec![StartVolumeTask::new(app, action).into()]))
+}
+
+pub fn snapshot(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    start_task(cluster, volume_owner(cluster, dice)?, VolumeAction::Snapshot)
+}
+
+pub fn restore_snapshot(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let app = data_owner(cluster, dice)?;
+    let snapshot = dice.recent(&cluster.state.copies_of(&app)?.snapshots)?;
+    let halfway = RecoveryTarget::Time(Timestamp(snapshot.at.0.midpoint(cluster.now.0)));
+    let until = snapshot.wal().and(dice.of(&[None, Some(RecoveryTarget::Latest), Some(halfway)]));
+    start_task(cluster, app, VolumeAction::Restore { snapshot: snapshot.number, to: None, until, from: None })
+}
+
+/// With the number that the restore has printed.
+pub fn undo_restore(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let app = data_owner(cluster, dice)?;
+    let saved = dice.recent(cluster.state.copies_of(&app)?.leftovers.iter().filter_map(|one| one.saved_as.as_ref()))?;
+    start_task(cluster, app, VolumeAction::restore(saved.number, None))
+}
+
+pub fn move_volumes(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    start_task(cluster, volume_owner(cluster, dice)?, VolumeAction::Move { to: None })
+}
+
+pub fn import_volume(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let app = volume_owner(cluster, dice)?;
+    let volume = dice.named(cluster.state.volumes_of(&app)?.volumes.keys())?.clone();
+    cluster.send(BeginImport { app: app.clone(), volume: volume.clone() });
+    start_task(cluster, app, VolumeAction::Import { volume, generation: cluster.state.index() })
+}
+
+pub fn set_volume_replica(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let app = app_where(cluster, dice, |state, app| is_plain(state, app) && state.volumes_of(app).is_some())?;
+    let replica = dice.of(&[Some(Failover::Auto), Some(Failover::Auto), Some(Failover::Manual), None]);
+    cluster.send(SetVolumeReplica { app, replica })
+}
+
+pub fn use_replica(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let app = app_where(cluster, dice, |state, app| volume_replica::current(state, app).is_some())?;
+    let how = dice.of(&[Takeover::Planned, Takeover::Forced]);
+    start_task(cluster, app, VolumeAction::UseReplica { how, synced_at: None })
+}
+
+pub fn keep_older_volumes(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    cluster.send(KeepOlderVolumes { app: app_where(cluster, dice, |state, app| state.older_volumes(app).is_some())? })
+}
