@@ -158,6 +158,11 @@ fn a_hotfix_stops_the_rollback() {
         let id = start_rollback(&mut world);
         (0..turns).for_each(|_| take_turn(&mut world, id));
         let volumes = world.state.volumes_of(&name("db")).cloned();
+        if copies(&world).archive.open().is_none() {
+            // The hotfix waits for this.
+            begin(&mut world).unwrap();
+            first_base(&mut world);
+        }
         deploy(&mut world, "hotfix");
         assert!(finish(&mut world, id).is_some(), "after {turns} turns");
         assert_eq!(world.state.live_release(&app()).unwrap().bundle.digest, Digest::of(b"hotfix"));
@@ -191,4 +196,17 @@ fn after_a_rollback_over_two_deploys_the_code_never_goes_forward() {
     assert!(planned(&world, None).unwrap_err().contains("several"));
     assert_eq!(planned(&world, Some(1)), Ok((1, first)));
     assert_eq!(DataRollback::chosen(&world.state, &app(), None, Choice::At(second)).unwrap().to, ReleaseNumber(4));
+}
+
+#[test]
+fn a_migration_right_after_a_restore_waits_for_the_backup_that_can_undo_it() {
+    let mut world = shop();
+    restore(&mut world, 1);
+    world.build_of(&app(), &["web", "release"]).unwrap();
+    world.converge();
+    assert_eq!(world.state.deployments().next_back().unwrap().restore_point, None);
+    begin(&mut world).unwrap();
+    first_base(&mut world);
+    world.converge();
+    assert!(world.state.deployments().next_back().unwrap().restore_point.is_some());
 }

@@ -251,8 +251,13 @@ async fn until_running(session: &Session, name: &AppName, patience: Duration) ->
             found => found?,
         };
         let servos = session.client.send(call::list_servos(name)).await?;
+        // A compose service may have done its job.
+        let state_of = |servo: &pontoon_api::Servo| match &servo.exit {
+            Some(exit) if exit.code == 0 && !patience.is_zero() => ServoState::Ready,
+            _ => servo.state.clone(),
+        };
         let count = |states: &[ServoState]| {
-            servos.iter().filter(|servo| servo.one_off.is_none() && states.contains(&servo.state)).count()
+            servos.iter().filter(|servo| servo.one_off.is_none() && states.contains(&state_of(servo))).count()
         };
         if app.live.is_none()
             || count(&[ServoState::Ready, ServoState::Unhealthy])

@@ -3,6 +3,8 @@
 //! The release command (mostly migrations) runs before any other servo of the release starts; the postdeploy command when all of them
 //! are ready, before traffic moves.
 
+use std::time::Duration;
+
 use pontoon_model::{
     App, Deployment, Desired, HostState, Phase, ProcessName, Release, ReleaseReason, Servo, ServoStatus,
 };
@@ -12,6 +14,9 @@ use crate::placement::{RunsOn, Want};
 use crate::planner::Draft;
 use crate::planner::op::Op;
 use crate::state::State;
+
+/// A backup that is slow or fails must not keep a hotfix out.
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Hook {
@@ -41,12 +46,28 @@ pub(crate) fn release(draft: &mut Draft<'_>, app: &App, deployment: &Deployment)
                 );
                 stop_in_time(draft, Hook::Release, &other, None);
             }
+            None if waits_for_backup(draft, app, deployment) => {}
             None => place(draft, Hook::Release, app, deployment),
         };
     };
     if has_succeeded(draft, Hook::Release, deployment, id) {
         draft.decide(Op::StartDeployment { deployment: deployment.id, version: deployment.version });
     }
+}
+
+/// A restore point is of use only after a base backup, which a database takes soon after it was created or restored.
+fn waits_for_backup(draft: &mut Draft<'_>, app: &App, deployment: &Deployment) -> bool {
+    let release = draft.state.release(&app.name, deployment.release);
+    let is_new_code = release.is_some_and(|release| matches!(release.reason, ReleaseReason::Deploy { .. }));
+    let until = deployment.started_at.plus(BACKUP_TIMEOUT);
+    if !is_new_code || app.live.is_none() || draft.input.now >= until {
+        return false;
+    }
+    let Some(database) = draft.state.database_without_base(&app.name) else { return false };
+    let why = format!("the release command waits for a backup of {database}, so that it can be undone");
+    draft.explain_wait(&app.name, why);
+    draft.wake(until);
+    true
 }
 
 /// Whether traffic may move to a release whose servos are ready. Only new versions have to pass the postdeploy command, and those that

@@ -77,6 +77,14 @@ pub(crate) fn awaits_first_base(state: &State, app: &AppName) -> bool {
     is_wanted(state, app) && state.running_server_of(app).is_some() && state.copies_of(app).is_none_or(is_waiting)
 }
 
+impl State {
+    /// A database of the app that cannot be restored to this moment yet, but soon.
+    pub(crate) fn database_without_base(&self, app: &AppName) -> Option<AppName> {
+        let attached = self.links_of(app).filter(|(_, link)| link.variable.is_some());
+        attached.map(|(_, link)| &link.app).find(|service| awaits_first_base(self, service)).cloned()
+    }
+}
+
 /// Where the next chunk goes. A host is kept while it is usable, because a restore needs every host that has one of its chunks.
 pub fn chunk_place(state: &State, row: &VolumesRow) -> Place {
     let best = volumes::snapshot_place(state, row);
