@@ -181,6 +181,15 @@ impl State {
         let runs_on = RunsOn::Release(&of_release);
         let want = Want { app: &app, process, deployment: *deployment, size: *size, site: None, runs_on };
         placement::refusal(self, &host, &want).is_none().then_some(())?;
+        // A plan that is applied twice must not start a second server on the same files.
+        let is_database = of_release.settings.service.is_some() && !of_release.settings.volumes.is_empty();
+        let has_server = || {
+            let mut running = self.servos_of(&app).filter(|servo| servo.desired.is_run() && servo.one_off.is_none());
+            running.any(|servo| (servo.deployment, &servo.process, &servo.host) == (*deployment, process, &host.name))
+        };
+        if self.feature_level() >= crate::level::RULES && is_database && has_server() {
+            return None;
+        }
         self.add_servo(&want, &host, release, None);
         Some(())
     }

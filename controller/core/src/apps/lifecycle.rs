@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use pontoon_model::{
-    App, AppName, CollectMap, MemoryBytes, Phase, ProcessName, ProjectName, ReleaseNumber, ReleaseReason, Scale,
-    Secret, SiteName, Size, Undo,
+    App, AppName, CollectMap, MemoryBytes, ProcessName, ProjectName, ReleaseNumber, ReleaseReason, Scale, Secret,
+    SiteName, Size, Undo,
 };
 
 use super::commands::{ChangeEnv, CreateApp, DestroyApp, SetScale, StageEnv};
@@ -153,9 +153,7 @@ impl State {
         self.put_app(app);
         match live {
             // The limits of a servo cannot change, so another size needs new servos.
-            Some(live) if resized => {
-                Ok(Reply::Deployment(self.begin_deployment(&command.app, live.release, Phase::Starting)))
-            }
+            Some(_) if resized => self.replace_servos(&command.app),
             _ => Ok(Reply::Done),
         }
     }

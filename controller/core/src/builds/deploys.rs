@@ -242,9 +242,21 @@ impl State {
     }
 
     pub(crate) fn restart(&mut self, command: &Restart) -> Outcome {
-        let app = self.app_or_reject(&command.app)?;
-        let live = app.live.ok_or_else(|| nothing_live(&app.name))?;
-        Ok(Reply::Deployment(self.begin_deployment(&app.name, live.release, Phase::Starting)))
+        self.replace_servos(&command.app)
+    }
+
+    /// Deploys the live release again. If that supersedes the deployment of an attachment or a password, the new
+    /// servos get those.
+    pub(crate) fn replace_servos(&mut self, name: &AppName) -> Outcome {
+        let app = self.app_or_reject(name)?;
+        let live = self.live_release(name).cloned().ok_or_else(|| nothing_live(name))?;
+        let env = self.with_present_variables(&app, &live);
+        if self.header.feature_level < RULES || app.deployment.is_none() || env == live.env {
+            return Ok(Reply::Deployment(self.begin_deployment(name, live.number, Phase::Starting)));
+        }
+        let reason = ReleaseReason::Env { keys: difference(&env, &live.env).into_keys().collect() };
+        let release = Release { created_at: self.header.time, env, reason, ..Release::clone(&live) };
+        Ok(self.make_release(app, release))
     }
 
     /// Makes a new release from the bundle of release `of`, and restores its environment unless `keep_env`. Variables that it had only

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::accounts::Email;
-use pontoon_model::{AppName, Link, Phase};
+use pontoon_model::{AppName, Link};
 
 use super::commands::ChangeLinks;
 use crate::outcome::{Outcome, Rejected, Reply};
@@ -54,11 +54,11 @@ impl State {
         for link in set.values() {
             self.set_author(name, Work::Link(&link.app), author.clone().filter(|_| self.are_apart(name, &link.app)));
         }
-        let Some(live) = app.live.filter(|_| !stage) else { return Ok(Reply::Done) };
+        if app.live.is_none() || *stage {
+            return Ok(Reply::Done);
+        }
         match self.deploy_env(name, env.keys().cloned().chain(dropped).collect(), has_new_values)? {
-            Reply::Done if has_new_names => {
-                Ok(Reply::Deployment(self.begin_deployment(name, live.release, Phase::Starting)))
-            }
+            Reply::Done if has_new_names => self.replace_servos(name),
             // A migration cannot run without its database.
             reply if has_new_values && env.is_empty() && self.feature_level() >= crate::level::RULES => {
                 self.skip_release_command(&reply);

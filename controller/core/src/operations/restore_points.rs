@@ -82,7 +82,9 @@ impl<'a> History<'a> {
         let (at, release, name) = (row.restore_point?, row.release, &self.app.name);
         // A preview can go live after a newer release has.
         let had_started = |earlier: &&ReleaseNumber| {
-            self.state.first_deployment_of(name, **earlier).is_none_or(|first| first.started_at <= at)
+            let first = self.state.first_deployment_of(name, **earlier);
+            // Without a restore point it may be a restart, and the first deployment forgotten.
+            first.is_none_or(|first| first.started_at <= at || first.restore_point.is_none())
         };
         let before = *self.app.been_live.range(..release).rfind(had_started)?;
         let code = self.code_of(release);

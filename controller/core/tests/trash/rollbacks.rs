@@ -83,3 +83,13 @@ fn volumes_their_snapshots_and_generated_secrets_stay() {
     roll_back(&mut world, &good);
     assert_eq!(live_env(&world, "blog"), "KEY=generated");
 }
+
+#[test]
+fn a_restart_that_supersedes_a_new_password_takes_it_along() {
+    let mut world = world();
+    let env = [("DATABASE_URL".into(), "new".into())].into();
+    world.apply(ChangeLinks { app: name("shop"), set: [].into(), unset: vec![], env, stage: false }).unwrap();
+    world.apply(Restart { app: name("shop") }).unwrap();
+    world.converge();
+    assert_eq!(live_env(&world, "shop"), "DATABASE_URL=new");
+}

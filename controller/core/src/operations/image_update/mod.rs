@@ -104,7 +104,7 @@ fn is_scaled_to_zero(state: &State, app: &AppName) -> bool {
 
 fn has_failed(state: &State, new: &Release) -> bool {
     let same = state.releases(&new.app).filter(|old| old.settings.image_tag == new.settings.image_tag);
-    let last = same.filter_map(|old| state.first_deployment_of(&new.app, old.number)).last();
+    let last = same.filter_map(|old| state.first_deployment_of(&new.app, old.number)).next_back();
     last.is_some_and(|row| matches!(row.phase, Phase::Failed { .. }))
 }
 

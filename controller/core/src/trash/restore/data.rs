@@ -14,7 +14,8 @@ impl State {
     /// With its data that was deleted later: whoever removes an app often goes on to remove and prune its volumes.
     pub(super) fn restore_data(&mut self, item: &Trashed, notes: &mut Notes) -> Result<(), Rejected> {
         let mut items = Vec::new();
-        for id in self.later_deletions_of_data(item) {
+        let (later, of_removal) = self.later_deletions_of_data(item);
+        for id in later {
             items.push(self.take_from_trash(id)?);
         }
         // Newest first, so that the files of a volume are back before the volume.
@@ -32,23 +33,7 @@ impl State {
                 }
             }
         }
-        self.restore_volumes_of_later_removal(item, notes)
-    }
-
-    /// A project that was removed without its volumes may have been removed again, with them.
-    fn restore_volumes_of_later_removal(&mut self, item: &Trashed, notes: &mut Notes) -> Result<(), Rejected> {
-        let Trashed { deletion, rows } = item;
-        let Deleted::Project(_) = deletion.what else { return Ok(()) };
-        let trash = self.trash.clone();
-        let later = trash.range(deletion.id..).map(|(_, later)| later);
-        let removals = later.filter(|one| one.deletion.what == deletion.what && one.deletion.owner == deletion.owner);
-        for removed in removals.flat_map(|removal| removal.rows.volumes()) {
-            let is_ours = rows.app(&removed.app).is_some() || rows.group_named(&removed.app).is_some();
-            if is_ours && self.volumes_of(&removed.app).is_none() {
-                self.restore_volumes(removed, notes)?;
-            }
-        }
-        Ok(())
+        of_removal.iter().try_for_each(|removed| self.restore_volumes(removed, notes))
     }
 
     /// For data that has left the trash without an app or a group.
@@ -87,18 +72,30 @@ impl State {
     }
 
     /// Oldest first. Of each volume only the first removal counts, since later ones have the files of a successor.
-    fn later_deletions_of_data(&self, Trashed { deletion, rows }: &Trashed) -> Vec<DeletionId> {
+    /// Also returns the volumes that went when a project was removed again, this time with them. That removal stays.
+    fn later_deletions_of_data(&self, Trashed { deletion, rows }: &Trashed) -> (Vec<DeletionId>, Vec<VolumesRow>) {
         let mut owners = BTreeSet::from_iter(rows.apps.keys());
         owners.extend(rows.projects().filter_map(|project| Some(&project.group.as_ref()?.name)));
         let of_group = self.missing_volumes_of_group(rows);
         let own_volumes = rows.volumes().flat_map(|row| row.volumes.keys().map(|volume| (&row.app, volume)));
         let mut volumes = BTreeSet::from_iter(own_volumes);
-        let mut found = Vec::new();
+        let (mut found, mut of_removal) = (Vec::new(), Vec::<VolumesRow>::new());
         for later in self.trash().filter(|later| later.id > deletion.id && later.owner == deletion.owner) {
             let is_of_it = match &later.what {
                 Deleted::Files(owner) => owners.contains(owner) || volumes.iter().any(|(of, _)| *of == owner),
                 Deleted::Volume(DeletedVolume { app, volume }) => {
                     (owners.contains(app) || of_group.contains(&(app, volume))) && volumes.insert((app, volume))
+                }
+                Deleted::Project(_) if later.what == deletion.what => {
+                    for row in self.trash[&later.id].rows.volumes().filter(|row| owners.contains(&row.app)) {
+                        if rows.volumes_of(&row.app).is_some() || of_removal.iter().any(|known| known.app == row.app) {
+                            continue;
+                        }
+                        let first = row.volumes.iter().filter(|(name, _)| volumes.insert((&row.app, name)));
+                        let first = first.map(|(name, volume)| (name.clone(), volume.clone())).collect();
+                        of_removal.push(VolumesRow { volumes: first, ..VolumesRow::clone(row) });
+                    }
+                    false
                 }
                 Deleted::App(_) | Deleted::Project(_) => false,
             };
@@ -106,7 +103,7 @@ impl State {
                 found.push(later.id);
             }
         }
-        found
+        (found, of_removal)
     }
 
     /// Those that a compose service in `rows` mounts and its group no longer has, with the group's name.
