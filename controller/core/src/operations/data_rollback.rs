@@ -38,10 +38,6 @@ pub enum Choice {
 }
 
 impl DataRollback {
-    pub fn new(state: &State, app: &AppName, to: Option<ReleaseNumber>) -> Result<Self, Rejected> {
-        Self::chosen(state, app, to, Choice::Only)
-    }
-
     pub fn chosen(state: &State, app: &AppName, to: Option<ReleaseNumber>, choice: Choice) -> Result<Self, Rejected> {
         let existing = |to| {
             let none = || Rejected::conflict(format!("{app} has no {to} to go back to; see `pontoon release list`"));

@@ -28,7 +28,7 @@ impl State {
     }
 
     /// The app or group whose data a step may replace.
-    fn data_at_stake<'a>(&'a self, step: &'a Step) -> Option<&'a AppName> {
+    pub(super) fn data_at_stake<'a>(&'a self, step: &'a Step) -> Option<&'a AppName> {
         match step {
             Step::Volumes { app, action } => replaces_data(action).then_some(app),
             Step::Restore { service, .. } | Step::Import { service, .. } => Some(service),

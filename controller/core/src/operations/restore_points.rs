@@ -3,12 +3,13 @@
 use std::fmt;
 use std::time::Duration;
 
-use pontoon_model::operations::{Kind, Step};
+use pontoon_model::operations::{Kind, Operation, Step};
 use pontoon_model::{
     App, AppName, BuildId, Deployment, DeploymentId, Phase, RecoveryTarget, ReleaseNumber, ReleaseReason, Timestamp,
     VolumeAction,
 };
 
+use crate::data::wal_archive;
 use crate::outcome::Rejected;
 use crate::state::State;
 
@@ -34,7 +35,7 @@ enum Occasion {
     Preview,
     /// Code that has had its deploy, as after a change of variables. It usually finds nothing to migrate.
     Rerun,
-    /// Older code, which knows no new migration.
+    /// Older code, whose migrations the data has.
     Rollback,
 }
 
@@ -88,7 +89,9 @@ impl<'a> History<'a> {
         };
         let before = *self.app.been_live.range(..release).rfind(had_started)?;
         let code = self.code_of(release);
-        let occasion = if code < self.code_of(before) {
+        let first_run = self.state.first_deployment_of(name, code).and_then(|first| first.restore_point);
+        let migrates_again = first_run.is_some_and(|first| is_discarded(self.state, name, first, at));
+        let occasion = if code < self.code_of(before) && !migrates_again {
             Occasion::Rollback
         } else if code != release {
             Occasion::Rerun
@@ -99,11 +102,8 @@ impl<'a> History<'a> {
         } else {
             Occasion::Preview
         };
-        let build = match self.state.release(name, code).map(|row| &row.reason) {
-            Some(ReleaseReason::Deploy { build }) => Some(*build),
-            _ => None,
-        };
-        let is_undone = is_discarded(self.state, name, at);
+        let build = self.build_of(code);
+        let is_undone = is_discarded(self.state, name, at, self.state.time());
         Some(RestorePoint { deployment: row.id, release, build, at, before, occasion, is_undone })
     }
 
@@ -111,7 +111,7 @@ impl<'a> History<'a> {
     fn code_of(&self, number: ReleaseNumber) -> ReleaseNumber {
         let Some(release) = self.state.release(&self.app.name, number) else { return number };
         let copied = match release.reason {
-            ReleaseReason::Deploy { .. } => None,
+            ReleaseReason::Deploy { .. } => return self.deployed_again(number).unwrap_or(number),
             ReleaseReason::Rollback { to } => Some(to),
             ReleaseReason::Env { .. } | ReleaseReason::Replica => {
                 let earlier = self.state.releases(&self.app.name).filter(|other| other.number < number);
@@ -120,6 +120,23 @@ impl<'a> History<'a> {
             }
         };
         copied.map_or(number, |copied| self.code_of(copied))
+    }
+
+    /// The code before a deploy, if that has the same source and image.
+    fn deployed_again(&self, number: ReleaseNumber) -> Option<ReleaseNumber> {
+        let origin = |number| {
+            let image = &self.state.release(&self.app.name, number)?.settings.image_tag;
+            Some((self.state.build(self.build_of(number)?)?.source.digest, image))
+        };
+        let before = self.code_of(*self.app.been_live.range(..number).next_back()?);
+        (origin(before)? == origin(number)?).then_some(before)
+    }
+
+    fn build_of(&self, number: ReleaseNumber) -> Option<BuildId> {
+        match self.state.release(&self.app.name, number)?.reason {
+            ReleaseReason::Deploy { build } => Some(build),
+            _ => None,
+        }
     }
 
     /// The release for the data of `point`: `wanted`, or else the live one if that has the right code already.
@@ -230,19 +247,34 @@ impl<'a> History<'a> {
     }
 }
 
-/// Whether a rollback with data has discarded what was written at `time`.
-fn is_discarded(state: &State, app: &AppName, time: Timestamp) -> bool {
-    let goes_before = |step: &Step| match step {
-        Step::Volumes { action: VolumeAction::Restore { until: Some(RecoveryTarget::Time(to)), .. }, .. } => {
-            *to <= time
+/// Whether the data at `seen_at` certainly lacks what was written at `time`, because a rollback has discarded that.
+fn is_discarded(state: &State, app: &AppName, time: Timestamp, mut seen_at: Timestamp) -> bool {
+    let is_attached = |service: &AppName| state.links_of(app).any(|(_, link)| link.app == *service);
+    for row in state.operations().rev().take_while(|row| time <= row.started_at) {
+        let replaced = row.plan.steps.iter().take(row.step).filter_map(|step| state.data_at_stake(step));
+        let mut replaced = replaced.filter(|service| wal_archive::has_base_backups(state, service));
+        if row.started_at > seen_at || !replaced.any(is_attached) {
+            continue;
         }
-        _ => false,
-    };
-    state.operations().any(|row| {
-        let has_succeeded = row.outcome.as_ref().is_some_and(|outcome| outcome.stop.is_none());
-        let is_rollback = row.plan.kind == Kind::RollBackWithData && row.plan.app.as_ref() == Some(app);
-        is_rollback && has_succeeded && time <= row.started_at && row.plan.steps.iter().any(goes_before)
-    })
+        match rolled_back_to(row) {
+            Some(to) if to <= time => return true,
+            Some(to) => seen_at = to,
+            // Any other restore or import may have brought it back.
+            None => return false,
+        }
+    }
+    false
+}
+
+/// `None` unless it is a rollback with data that has succeeded.
+fn rolled_back_to(operation: &Operation) -> Option<Timestamp> {
+    if operation.plan.kind != Kind::RollBackWithData || operation.outcome.as_ref()?.stop.is_some() {
+        return None;
+    }
+    match operation.plan.steps.first()? {
+        Step::Volumes { action: VolumeAction::Restore { until: Some(RecoveryTarget::Time(to)), .. }, .. } => Some(*to),
+        _ => None,
+    }
 }
 
 fn rounded(age: Duration) -> String {

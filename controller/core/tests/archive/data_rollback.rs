@@ -75,12 +75,17 @@ fn set_variable(world: &mut World) {
 }
 
 fn planned(world: &World, to: Option<u32>) -> Result<(u32, Timestamp), String> {
-    let rollback = DataRollback::new(&world.state, &app(), to.map(ReleaseNumber)).map_err(|why| why.message)?;
+    let rollback =
+        DataRollback::chosen(&world.state, &app(), to.map(ReleaseNumber), Choice::Only).map_err(|why| why.message)?;
     Ok((rollback.to.0, rollback.point.at))
 }
 
 fn start_rollback(world: &mut World) -> OperationId {
-    let plan = DataRollback::new(&world.state, &app(), None).unwrap().plan(&world.state, false, Author::Cluster);
+    let plan = DataRollback::chosen(&world.state, &app(), None, Choice::Only).unwrap().plan(
+        &world.state,
+        false,
+        Author::Cluster,
+    );
     store(world, plan, None)
 }
 
@@ -123,8 +128,14 @@ fn of_several_candidates_none_is_chosen() {
     type Action = fn(&mut World);
     let (fails, succeeds): (Action, Action) = (|world| _ = fail_deploy(world, "bad"), |world| _ = deploy(world, "bad"));
     let previews: Action = |world| preview(world, "bad");
-    let cases =
-        [[fails, fails], [fails, succeeds], [previews, succeeds], [succeeds, previews], [succeeds, set_variable]];
+    let cases = [
+        [fails, fails],
+        [succeeds, succeeds],
+        [fails, succeeds],
+        [previews, succeeds],
+        [succeeds, previews],
+        [succeeds, set_variable],
+    ];
     for actions in cases {
         let mut world = shop();
         actions.iter().for_each(|action| action(&mut world));
@@ -176,7 +187,8 @@ fn two_operations_never_replace_the_same_data() {
         let mut world = shop();
         deploy(&mut world, "bad");
         let (state, db) = (&world.state, name("db"));
-        let rollback = DataRollback::new(state, &app(), None).unwrap().plan(state, false, Author::Cluster);
+        let rollback =
+            DataRollback::chosen(state, &app(), None, Choice::Only).unwrap().plan(state, false, Author::Cluster);
         let import = steps::import(state, &db, ImportSource::Dump, true, Author::Cluster);
         let commands: [Command; 3] = [
             StartOperation { plan: rollback, commands: None }.into(),
@@ -209,4 +221,35 @@ fn a_migration_right_after_a_restore_waits_for_the_backup_that_can_undo_it() {
     first_base(&mut world);
     world.converge();
     assert!(world.state.deployments().next_back().unwrap().restore_point.is_some());
+}
+
+fn deploy_and_undo(world: &mut World, code: &str) {
+    deploy(world, code);
+    let id = start_rollback(world);
+    assert_eq!(finish(world, id), None);
+    begin(world).unwrap();
+    first_base(world);
+}
+
+#[test]
+fn a_restore_can_bring_an_undone_migration_back() {
+    let mut world = shop();
+    deploy_and_undo(&mut world, "bad");
+    let db = name("db");
+    let plan = steps::volume_task(&world.state, &db, VolumeAction::restore(2, None), Author::Cluster);
+    let id = store(&mut world, plan, None);
+    assert_eq!(finish(&mut world, id), None);
+    begin(&mut world).unwrap();
+    first_base(&mut world);
+    deploy(&mut world, "bad");
+    assert!(planned(&world, None).unwrap_err().contains("several"));
+}
+
+#[test]
+fn a_rollback_to_code_whose_migration_was_undone_migrates_again() {
+    let mut world = shop();
+    deploy_and_undo(&mut world, "bad");
+    deploy(&mut world, "other");
+    change(&mut world, Rollback { app: app(), to: Some(ReleaseNumber(2)) });
+    assert!(planned(&world, None).unwrap_err().contains("several"));
 }

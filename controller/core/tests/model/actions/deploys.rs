@@ -179,7 +179,11 @@ pub fn roll_back_database(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> 
 pub fn roll_back_with_data(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
     let app = app_where(cluster, dice, is_attached)?;
     let to = earlier_release(cluster, dice, &app);
-    let plan = DataRollback::new(&cluster.state, &app, to).ok()?.plan(&cluster.state, dice.one_in(4), person());
+    let plan = DataRollback::chosen(&cluster.state, &app, to, Choice::Only).ok()?.plan(
+        &cluster.state,
+        dice.one_in(4),
+        person(),
+    );
     oracles::check_data_rollback(cluster, &app, &plan, if to.is_some() { Chosen::Release } else { Chosen::Nothing });
     cluster.start(format!("rollback --with-data --app {app}, to {to:?}"), plan, None)
 }
