@@ -633,6 +633,7 @@ fn operation() -> operations::Operation {
         }),
         measured: Some(Box::new(measured())),
         based_on: None,
+        keeps_data: false,
     }
 }
 
@@ -644,6 +645,7 @@ fn operation_with_results() -> operations::Operation {
         begun: results.map(|result| operations::Begun { result: Some(result), ..Default::default() }).into(),
         outcome: Some(operations::Outcome { at: Timestamp(6), stop, left: None }),
         based_on: Some(ReleaseNumber(2)),
+        keeps_data: true,
         ..operation()
     }
 }

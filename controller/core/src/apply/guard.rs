@@ -3,6 +3,7 @@
 use super::needs_deduplication;
 use crate::command::{Advance, Command};
 use crate::level::RULES;
+use crate::operations::image_update;
 use crate::outcome::{Outcome, Rejected};
 use crate::rules;
 use crate::state::State;
@@ -15,6 +16,7 @@ impl State {
         let mut trial = self.clone();
         let reply = trial.apply_command(command)?;
         rules::check(self, &trial)?;
+        image_update::note_changed_writers(self, &mut trial);
         self.adopt(trial);
         Ok(reply)
     }

@@ -126,6 +126,11 @@ impl State {
             Some((service, _)) => {
                 let servos: u32 = release.processes.keys().map(|process| app.scale_of(process).count.total()).sum();
                 data_folders::follow_image(&mut release.settings, service, image, servos <= 1);
+                // Several servos get no volumes for the folders of their image.
+                if servos > 1 && release.settings.container.uses_image_volumes && self.has_step_results() {
+                    release.settings.data_folders = Some([].into());
+                    data_folders::add_declared(&mut release.settings, image.map_or(&[], |image| &image.volumes));
+                }
                 if !release.settings.volumes.is_empty() {
                     release.settings.in_place = Some(true);
                 }

@@ -39,6 +39,7 @@ impl State {
             measured: None,
             owner: None,
             based_on: None,
+            keeps_data: false,
         }
     }
 

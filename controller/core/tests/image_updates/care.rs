@@ -98,7 +98,11 @@ fn the_previous_image_serves_nobody_until_its_data_is_back() {
 
 #[test]
 fn a_new_data_folder_stops_only_an_unattended_update() {
-    for mut world in [world(true), project(&[("wiki", "web", &[])])] {
+    let mut scaled = project(&[("wiki", "web", &[])]);
+    let (in_site, memory, cpu) = Default::default();
+    scaled.apply(SetScale { app: app(), process: name("web"), anywhere: Some(2), in_site, memory, cpu }).unwrap();
+    scaled.converge();
+    for mut world in [world(true), project(&[("wiki", "web", &[])]), scaled] {
         let id = start(&mut world);
         let stop = run_to_end(&mut world, id, MOVED).stop;
         assert!(matches!(&stop, Some(Stop::Failed { reason, .. }) if reason.contains("/var/lib/wiki")), "{stop:?}");
@@ -157,4 +161,16 @@ fn at_the_released_level_an_update_stops_and_reverts_in_the_released_format() {
          `pontoon volume show --app wiki`"
     );
     assert_eq!(world.state.copies_of(&app()).unwrap().snapshots_made, 1);
+}
+
+#[test]
+fn the_writes_of_an_app_that_is_unlinked_during_the_update_stay() {
+    let mut world = project(&[("wiki", "web", &[])]);
+    let before = world.state.volumes_of(&app()).unwrap().folder("data");
+    let id = run_to_deploy(&mut world);
+    link_to(&mut world, "wiki");
+    world.apply(DestroyApp { name: name("till") }).unwrap();
+    crash_new_servo(&mut world);
+    assert!(run_to_end(&mut world, id, "sha256:new").stop.is_some());
+    assert_eq!(world.state.volumes_of(&app()).unwrap().folder("data"), before);
 }

@@ -39,6 +39,9 @@ pub struct Operation {
     /// The release that was live when a rollback with data started. Any other one stops it.
     #[since(7)]
     pub based_on: Option<ReleaseNumber>,
+    /// Who can write to the data of an image update has changed since its start, so a failure must not rewind that.
+    #[since(7)]
+    pub keeps_data: bool,
 }
 
 /// What an operation is to do. It is fixed at the start.

@@ -16,6 +16,7 @@ use crate::outcome::Rejected;
 use crate::state::State;
 
 pub use order::position;
+pub(crate) use revert::note_changed_writers;
 pub use warnings::warnings;
 
 /// As in a deploy of its project, all images are pulled before the first one starts.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use pontoon_model::operations::{Operation, StepResult};
+use pontoon_model::operations::{Kind, Operation, StepResult};
 use pontoon_model::{
     AppName, Deployment, EndedTask, JobsRow, Phase, ProcessName, Release, Servo, Timestamp, VolumeAction,
 };
@@ -24,7 +24,7 @@ const RETURN_WITHIN: Duration = Duration::from_secs(120);
 /// `None` if the data stays as it is.
 pub(super) fn begin(state: &State, operation: &Operation, deployment: &Deployment, now: Timestamp) -> Option<Next> {
     // The app has served requests while its jobs ran.
-    if !has_failed_unused(state, deployment, now) || !jobs_run(operation).is_empty() {
+    if !has_failed_unused(state, deployment, now) || !jobs_run(operation).is_empty() || operation.keeps_data {
         return None;
     }
     let app = &deployment.app;
@@ -36,6 +36,16 @@ pub(super) fn begin(state: &State, operation: &Operation, deployment: &Deploymen
     let commands = vec![StartVolumeTask { only, ..StartVolumeTask::new(state.data_owner(app).clone(), action) }.into()];
     state.after(&commands).ok()?;
     Some(Next::Advance(Advance::Revert(commands)))
+}
+
+/// A link or an address that a command removes leaves no trace, although it may have been used since the snapshot.
+pub(crate) fn note_changed_writers(before: &State, after: &mut State) {
+    for running in before.running_operations().filter(|row| row.plan.kind == Kind::UpdateImage) {
+        let Some((app, row)) = running.plan.app.as_ref().zip(after.operation(running.id).cloned()) else { continue };
+        if volumes_to_restore(before, app, row.started_at) != volumes_to_restore(after, app, row.started_at) {
+            after.put_operation(Operation { keeps_data: true, ..Operation::clone(&row) });
+        }
+    }
 }
 
 /// `None` once the restore has ended, and the apps run again.
