@@ -73,8 +73,12 @@ impl State {
         if !is_group || self.project_or_reject(project)?.group.is_some() {
             return Ok(());
         }
+        let is_in_trash = |name: &AppName| {
+            self.feature_level() >= crate::level::RULES && self.trash.values().any(|item| item.rows.app(name).is_some())
+        };
+        let is_of_app = |name: &AppName| self.app(name).is_some() || is_in_trash(name);
         let is_free = |name: &AppName| {
-            (self.app(name).is_none() || members.clone().any(|app| app == name))
+            (!is_of_app(name) || members.clone().any(|app| app == name))
                 && self.volumes_of(name).is_none()
                 && self.group_named(name).is_none()
                 && self.check_inheritance(project, name).is_ok()

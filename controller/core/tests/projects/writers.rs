@@ -96,3 +96,25 @@ fn two_writers_from_level_6_replay_and_are_named_until_one_is_removed() {
     destroy(&mut world, "shop-db");
     assert_eq!(rules::conflicts(&world.state), [].into());
 }
+
+#[test]
+fn a_service_that_returns_to_other_files_says_where_its_own_are() {
+    let mut world = world();
+    deploy(&mut world, &[service("db").with_volume(), service("web")], "1");
+    let first = destroy(&mut world, "shop-db");
+    world.apply(RemoveVolume { app: name("shop"), volume: "files".into() }).unwrap();
+    let files = last(&world);
+    deploy(&mut world, &[service("db").with_volume(), service("web")], "2");
+    destroy(&mut world, "shop-db");
+    let notes = undelete(&mut world, first);
+    assert!(notes.contains("volume files") && notes.contains(&format!("trash restore {files}")), "{notes}");
+}
+
+#[test]
+fn a_group_does_not_take_the_name_of_an_app_in_the_trash() {
+    let mut world = world();
+    world.apply(CreateApp { name: name("shop") }).unwrap();
+    let deletion = destroy(&mut world, "shop");
+    deploy(&mut world, &[service("db").with_volume(), service("web")], "1");
+    assert_eq!(undelete(&mut world, deletion), "");
+}

@@ -192,9 +192,7 @@ impl State {
             self.dissolve_members(owner, REPLACED);
             self.set_aside(owner, |other| other == name, REPLACED, None);
             let id = self.put_volume_into_trash(&before, owner, name);
-            notes.push(format!(
-                "the volume {name} of {owner} had other files; `pontoon trash restore {id}` brings those back"
-            ));
+            notes.push(super::successors::had_other_files(owner, name, id));
         }
         Ok(())
     }

@@ -61,7 +61,9 @@ impl State {
         self.restore_data(&item, &mut notes)?;
         rows.apps().try_for_each(|app| self.restore_app(app, rows, &mut notes))?;
         let links = self.returning_links(&item, &mut notes);
-        notes.extend(self.notes_on_successors(deletion, rows));
+        let mut more = self.notes_on_successors(deletion, rows);
+        more.retain(|note| !notes.contains(note));
+        notes.extend(more);
         if deletion.tokens > 0 {
             let what = &deletion.what;
             notes.push(format!("the tokens for {what} stay revoked; `pontoon token create` makes new ones"));
