@@ -242,9 +242,17 @@ impl State {
     /// Gives the servos the app's values of `keys`. These may have been staged, or be on their way in another deployment.
     pub(crate) fn deploy_env(&mut self, name: &AppName, keys: Vec<String>, is_changed: bool) -> Outcome {
         let app = self.app_or_reject(name)?;
-        let Some(live) = app.live else { return Ok(Reply::Done) };
         let has_values = |release: ReleaseNumber| {
             self.release(name, release).is_some_and(|row| keys.iter().all(|key| row.env.get(key) == app.env.get(key)))
+        };
+        let Some(live) = app.live else {
+            // A first deployment would go live without them.
+            return match app.deployment.and_then(|id| self.deployment(id)).map(|row| row.release) {
+                Some(first) if self.feature_level() >= crate::level::RULES && !has_values(first) => {
+                    self.release_again(name, first, ReleaseReason::Env { keys }, true)
+                }
+                _ => Ok(Reply::Done),
+            };
         };
         match app.deployment.and_then(|id| self.deployment(id)) {
             _ if is_changed => {}

@@ -156,7 +156,13 @@ impl State {
     pub(crate) fn with_present_variables(&self, app: &App, older: &Release) -> BTreeMap<String, Secret> {
         let (mut env, mut present) = (older.env.clone(), BTreeSet::new());
         if self.feature_level() >= RULES {
-            let changed_since = app.managed_env.iter().filter(|(_, last)| older.number <= **last);
+            // A later release has the same sealed value if it is a copy, as for a new image.
+            let has_former_value = |name: &String, last: ReleaseNumber| {
+                let former = self.releases(&app.name).filter(|release| release.number <= last);
+                former.filter_map(|release| release.env.get(name)).any(|value| older.env.get(name) == Some(value))
+            };
+            let changed_since =
+                app.managed_env.iter().filter(|(name, last)| older.number <= **last || has_former_value(name, **last));
             present.extend(changed_since.map(|(name, _)| name).chain(&app.shared_env).map(String::as_str));
             present.extend(self.own_credentials(&app.name));
             env.retain(|name, _| !present.contains(name.as_str()));

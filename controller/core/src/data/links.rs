@@ -54,11 +54,11 @@ impl State {
         for link in set.values() {
             self.set_author(name, Work::Link(&link.app), author.clone().filter(|_| self.are_apart(name, &link.app)));
         }
-        if app.live.is_none() || *stage {
+        if *stage {
             return Ok(Reply::Done);
         }
         match self.deploy_env(name, env.keys().cloned().chain(dropped).collect(), has_new_values)? {
-            Reply::Done if has_new_names => self.replace_servos(name),
+            Reply::Done if has_new_names && app.live.is_some() => self.replace_servos(name),
             // A migration cannot run without its database.
             reply if has_new_values && env.is_empty() && self.feature_level() >= crate::level::RULES => {
                 self.skip_release_command(&reply);

@@ -74,7 +74,7 @@ impl State {
         // At these steps a new service is complete, and worth keeping.
         let is_complete = matches!(step, Step::Replicate { .. } | Step::Link { stage: false, .. });
         let is_clone = plan.kind == Kind::CloneProject;
-        if is_complete || (plan.created.is_empty() && !is_clone) {
+        if !is_clone && (is_complete || plan.created.is_empty()) {
             return None;
         }
         let mut trial = self.clone();

@@ -40,7 +40,7 @@ const RULES: [Rule; 6] = [
 struct Change<'a> {
     before: &'a State,
     after: &'a State,
-    /// Those with a row that differs. The rules look at no others, so their cost does not grow with the cluster.
+    /// Those with a row that differs. Only a quota, a new domain or a move makes the rules look at all others.
     apps: BTreeSet<&'a AppName>,
 }
 

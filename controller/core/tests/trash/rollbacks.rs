@@ -93,3 +93,28 @@ fn a_restart_that_supersedes_a_new_password_takes_it_along() {
     world.converge();
     assert_eq!(live_env(&world, "shop"), "DATABASE_URL=new");
 }
+
+fn attach(app: &str) -> ChangeLinks {
+    let set = [("db".into(), Link { variable: Some("URL".into()), ..Link::to(name("db")) })].into();
+    ChangeLinks { app: name(app), set, unset: vec![], env: [("URL".into(), "url".into())].into(), stage: false }
+}
+
+#[test]
+fn no_app_is_attached_with_a_password_that_may_never_go_live() {
+    let mut world = world();
+    let set = [(ServiceSettings::PASSWORD.into(), "new".into())].into();
+    world.apply(ChangeEnv { app: name("db"), set, unset: vec![] }).unwrap();
+    refused(world.apply(attach("blog")), RejectedKind::Conflict, "is getting a new password");
+    world.converge();
+    world.apply(attach("blog")).unwrap();
+}
+
+#[test]
+fn an_attachment_during_the_first_deployment_reaches_the_servos() {
+    let mut world = world();
+    world.apply(CreateApp { name: name("new") }).unwrap();
+    world.build(&name("new")).unwrap();
+    world.apply(attach("new")).unwrap();
+    world.converge();
+    assert_eq!(live_env(&world, "new"), "URL=url");
+}
