@@ -528,7 +528,8 @@ fn measured() -> Measured {
 fn rows_with_ids(text: &mut Samples, deletion: Deletion) {
     let (id, at) = (ProjectId(3), Timestamp(5));
     let linked = [(name("db"), AppId(4))].into();
-    row(text, "Deletion with ids", &Deletion { owner: Some(id), linked, tokens: 1, ..deletion });
+    let folders = [(name("db"), [("data".into(), "db/data.3".into())].into())].into();
+    row(text, "Deletion with ids", &Deletion { owner: Some(id), linked, tokens: 1, folders, ..deletion });
     row(text, "Operation with ids", &operations::Operation { owner: Some(id), ..operation() });
     row(text, "Project with ids", &Project { id, has_name_since: 8, ..Project::new(name("team"), at) });
     let copies = Copies { has_no_project: true, former_project: Some(id), ..Copies::default() };
@@ -1600,6 +1601,7 @@ fn golden_bytes_of_every_row() {
         owner: None,
         linked: [].into(),
         tokens: 0,
+        folders: [].into(),
     };
     row(&mut text, "Deletion", &deletion);
     rows_with_ids(&mut text, deletion.clone());

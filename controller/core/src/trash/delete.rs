@@ -142,6 +142,7 @@ impl State {
             groups: BTreeMap::new(),
             linked: BTreeMap::new(),
             tokens: 0,
+            folders: BTreeMap::new(),
         }
     }
 
@@ -151,6 +152,10 @@ impl State {
         }
         if self.feature_level() >= RULES {
             deletion.linked = rows.linked_apps().filter_map(|app| Some((app.clone(), before.app(app)?.id))).collect();
+            for owner in rows.apps.keys().map(|app| before.data_owner(app)) {
+                let folders = before.volumes_of(owner).map(|row| row.folders());
+                deletion.folders.insert(owner.clone(), folders.unwrap_or_default());
+            }
             deletion.tokens = before.api_tokens.diff(&self.api_tokens).count();
         }
         rows.rebuild_indexes();
@@ -187,6 +192,11 @@ impl State {
         if self.feature_level() >= RULES {
             // They have the restore points of its migrations.
             rows.deployments.extend(matching(deployments, |row| row.app == *name && row.phase.is_over()));
+            for (id, row) in matching(deployments, |row| row.app == *name && !row.phase.is_over()) {
+                let (at, reason) = (self.header.time, "its app was removed".to_owned());
+                let phase = Phase::Failed { at, reason, last_lines: Vec::new() };
+                rows.deployments.insert(id, Deployment { phase, ..Deployment::clone(&row) }.into());
+            }
         }
         if let Some(live) = app.live.and_then(|live| deployments.get(&live.deployment)) {
             let at = match live.phase {

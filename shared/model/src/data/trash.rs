@@ -32,6 +32,9 @@ pub struct Deletion {
     /// How many API tokens have lost a scope with it. They do not get it back.
     #[since(7)]
     pub tokens: usize,
+    /// The folders of the volumes that its apps had, by owner and volume.
+    #[since(7)]
+    pub folders: BTreeMap<AppName, BTreeMap<String, String>>,
 }
 
 impl Deletion {

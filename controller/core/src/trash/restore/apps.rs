@@ -95,8 +95,8 @@ impl State {
             return match self.group_named(name) {
                 None => Ok(()),
                 Some(_) => Err(Rejected::conflict(format!(
-                    "the compose file of {project} keeps its volumes under the name {name} now; remove that project \
-                     with --volumes first"
+                    "the compose file of {project} keeps its volumes under the name {name} now; deploy the source of \
+                     this app under another name"
                 ))),
             };
         };

@@ -81,17 +81,24 @@ impl State {
         let mut volumes = BTreeSet::from_iter(own_volumes);
         let (mut found, mut of_removal) = (Vec::new(), Vec::<VolumesRow>::new());
         for later in self.trash().filter(|later| later.id > deletion.id && later.owner == deletion.owner) {
+            let has_its_files = |owner: &AppName, volume: &String| {
+                let removed = self.trash[&later.id].rows.volumes_of(owner).and_then(|row| row.folder(volume));
+                deletion.folders.get(owner).is_none_or(|known| known.get(volume) == removed.as_ref())
+            };
             let is_of_it = match &later.what {
                 Deleted::Files(owner) => owners.contains(owner) || volumes.iter().any(|(of, _)| *of == owner),
                 Deleted::Volume(DeletedVolume { app, volume }) => {
-                    (owners.contains(app) || of_group.contains(&(app, volume))) && volumes.insert((app, volume))
+                    (owners.contains(app) || of_group.contains(&(app, volume)))
+                        && has_its_files(app, volume)
+                        && volumes.insert((app, volume))
                 }
                 Deleted::Project(_) if later.what == deletion.what => {
                     for row in self.trash[&later.id].rows.volumes().filter(|row| owners.contains(&row.app)) {
                         if rows.volumes_of(&row.app).is_some() || of_removal.iter().any(|known| known.app == row.app) {
                             continue;
                         }
-                        let first = row.volumes.iter().filter(|(name, _)| volumes.insert((&row.app, name)));
+                        let first = row.volumes.iter().filter(|(name, _)| has_its_files(&row.app, name));
+                        let first = first.filter(|(name, _)| volumes.insert((&row.app, name)));
                         let first = first.map(|(name, volume)| (name.clone(), volume.clone())).collect();
                         of_removal.push(VolumesRow { volumes: first, ..VolumesRow::clone(row) });
                     }

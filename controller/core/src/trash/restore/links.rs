@@ -84,8 +84,13 @@ impl State {
         self.change_links(&ChangeLinks { app: from, set: [(name, link)].into(), unset: Vec::new(), env, stage: true })
     }
 
-    /// For an app that was not in the trash, and has got a link back.
-    pub(super) fn deploy_with_links(&mut self, name: &AppName, notes: &mut Notes) -> Result<(), Rejected> {
+    /// For an app that was not in the trash, and has got a link back. As after `db attach`, a failure removes that.
+    pub(super) fn deploy_with_links(
+        &mut self,
+        name: &AppName,
+        unlinked: &Self,
+        notes: &mut Notes,
+    ) -> Result<(), Rejected> {
         let (app, Some(live)) = (self.app_or_reject(name)?, self.live_release(name)) else { return Ok(()) };
         let present = self.with_present_variables(&app, live);
         let changed = Vec::from_iter(difference(&present, &live.env).into_keys());
@@ -96,6 +101,9 @@ impl State {
         self.check_not_deploying(&app)?;
         let reply = self.deploy_env(name, changed, true)?;
         self.skip_release_command(&reply);
+        if let Some(deployment) = self.app_or_reject(name)?.deployment {
+            self.undo_with(deployment, name, unlinked.app_settings(name));
+        }
         Ok(())
     }
 

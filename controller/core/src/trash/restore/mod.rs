@@ -39,12 +39,13 @@ impl State {
             return self.undelete_v6(command.deletion);
         }
         let Returning { apps, links, mut notes } = self.take_out(command.deletion)?;
+        let unlinked = self.clone();
         let linked = self.restore_links(&links, &command.variables, &mut notes);
         for app in &apps {
             self.bring_up_to_date(app, &command.variables.get(app).cloned().unwrap_or_default())?;
         }
         for app in linked.iter().filter(|app| !apps.contains(app)) {
-            self.deploy_with_links(app, &mut notes)?;
+            self.deploy_with_links(app, &unlinked, &mut notes)?;
         }
         Ok(notes)
     }
@@ -61,9 +62,7 @@ impl State {
         self.restore_data(&item, &mut notes)?;
         rows.apps().try_for_each(|app| self.restore_app(app, rows, &mut notes))?;
         let links = self.returning_links(&item, &mut notes);
-        let mut more = self.notes_on_successors(deletion, rows);
-        more.retain(|note| !notes.contains(note));
-        notes.extend(more);
+        notes.extend(self.notes_on_successors(deletion, rows));
         if deletion.tokens > 0 {
             let what = &deletion.what;
             notes.push(format!("the tokens for {what} stay revoked; `pontoon token create` makes new ones"));

@@ -24,25 +24,31 @@ impl State {
         }
     }
 
-    /// For the volumes that stayed when the app went, and were removed and made again since.
-    fn notes_on_other_files(&self, deletion: &Deletion, rows: &Self, app: &AppName) -> Notes {
+    /// For the volumes that are not in the folders that the app has left.
+    fn notes_on_other_files(&self, deletion: &Deletion, app: &AppName) -> Notes {
         let owner = self.data_owner(app);
         let folder = |state: &Self, volume: &str| state.volumes_of(owner)?.folder(volume);
-        let mounted = self.live_release(app).into_iter().flat_map(|live| live.settings.volumes.keys());
         let note = |volume: &String| {
-            let later = self.trash.values().filter(|item| item.deletion.id > deletion.id);
-            let mut of_project = later.filter(|item| item.deletion.owner == deletion.owner);
-            let (id, former) = of_project.find_map(|item| Some((item.deletion.id, folder(&item.rows, volume)?)))?;
-            (former != folder(self, volume)?).then(|| had_other_files(owner, volume, id))
+            let former = deletion.folders.get(owner)?.get(volume)?;
+            if *former == folder(self, volume)? {
+                return None;
+            }
+            Some(match self.trash.values().find(|item| folder(&item.rows, volume).as_ref() == Some(former)) {
+                Some(item) => had_other_files(owner, volume, item.deletion.id),
+                None => format!(
+                    "the volume {volume} of {owner} was moved or replaced meanwhile; `pontoon volume show --app {app}` \
+                     lists its earlier files"
+                ),
+            })
         };
-        mounted.filter(|volume| folder(rows, volume).is_none()).filter_map(note).collect()
+        self.live_release(app).into_iter().flat_map(|live| live.settings.volumes.keys()).filter_map(note).collect()
     }
 
     pub(super) fn notes_on_successors(&self, deletion: &Deletion, rows: &Self) -> Notes {
         let mut notes = BTreeSet::new();
         let has_successor = self.trash().any(|later| later.id > deletion.id && later.what == deletion.what);
         for app in rows.apps.keys() {
-            notes.extend(self.notes_on_other_files(deletion, rows, app));
+            notes.extend(self.notes_on_other_files(deletion, app));
             let Some(owner) = self.own_data_name(deletion, app) else { continue };
             let numbers = Vec::from_iter(self.snapshots_of_successor(deletion, app).iter().map(u32::to_string));
             if has_successor && !numbers.is_empty() {
