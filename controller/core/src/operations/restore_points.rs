@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use pontoon_model::operations::{Kind, Operation, Step};
 use pontoon_model::{
-    App, AppName, BuildId, Deployment, DeploymentId, Phase, RecoveryTarget, ReleaseNumber, ReleaseReason, Timestamp,
-    VolumeAction,
+    App, AppName, BuildId, Deployment, DeploymentId, Digest, ImageTag, Phase, RecoveryTarget, ReleaseNumber,
+    ReleaseReason, Timestamp, VolumeAction,
 };
 
 use crate::data::wal_archive;
@@ -59,6 +59,9 @@ impl fmt::Display for RestorePoint {
     }
 }
 
+/// A source that names a tag stays the same when that gets another image.
+type Source<'a> = (Digest, &'a Option<ImageTag>);
+
 pub(super) struct History<'a> {
     state: &'a State,
     app: &'a App,
@@ -89,8 +92,9 @@ impl<'a> History<'a> {
         };
         let before = *self.app.been_live.range(..release).rfind(had_started)?;
         let code = self.code_of(release);
-        let first_run = self.state.first_deployment_of(name, code).and_then(|first| first.restore_point);
-        let migrates_again = first_run.is_some_and(|first| is_discarded(self.state, name, first, at));
+        let earlier = self.deployments().filter(|other| other.id < row.id && self.code_of(other.release) == code);
+        let runs = Vec::from_iter(earlier.filter_map(|other| other.restore_point));
+        let migrates_again = !runs.is_empty() && runs.iter().all(|run| is_discarded(self.state, name, *run, at));
         let occasion = if code < self.code_of(before) && !migrates_again {
             Occasion::Rollback
         } else if code != release {
@@ -124,12 +128,8 @@ impl<'a> History<'a> {
 
     /// The code before a deploy, if that has the same source and image.
     fn deployed_again(&self, number: ReleaseNumber) -> Option<ReleaseNumber> {
-        let origin = |number| {
-            let image = &self.state.release(&self.app.name, number)?.settings.image_tag;
-            Some((self.state.build(self.build_of(number)?)?.source.digest, image))
-        };
         let before = self.code_of(*self.app.been_live.range(..number).next_back()?);
-        (origin(before)? == origin(number)?).then_some(before)
+        (self.source_of_deploy(before)? == self.source_of_deploy(number)?).then_some(before)
     }
 
     fn build_of(&self, number: ReleaseNumber) -> Option<BuildId> {
@@ -152,7 +152,7 @@ impl<'a> History<'a> {
                 point.before
             ))),
             Some(to) => Ok(to),
-            None if live_code < code || (live_code == code && point.occasion != Occasion::Rerun) => Ok(self.live),
+            None if live_code <= code && live_code != self.code_of(point.release) => Ok(self.live),
             None => Ok(point.before),
         }
     }
@@ -168,6 +168,13 @@ impl<'a> History<'a> {
             Some(to) => self.candidates_for(to)?,
             None => self.candidates_for_last_deploy(),
         };
+        if let Some(first) = candidates.iter().filter(|point| !point.is_undone).min_by_key(|point| point.at).copied() {
+            candidates.extend(self.earlier_runs_of(&first));
+            if to.is_none() {
+                let later = self.points.iter().filter(|point| point.at > first.at);
+                candidates.extend(later.filter(|point| point.occasion != Occasion::Rollback));
+            }
+        }
         candidates.sort_by_key(|point| point.deployment);
         candidates.dedup();
         let (app, (undone, open)): (_, (Vec<_>, Vec<_>)) =
@@ -184,6 +191,27 @@ impl<'a> History<'a> {
             }
             _ => Err(self.refusal(&format!("several release commands may have changed the data of {app}"), &open)),
         }
+    }
+
+    /// Of the same source. The first of them has done the migration.
+    fn earlier_runs_of(&self, point: &RestorePoint) -> Vec<RestorePoint> {
+        let (code, source) = (self.code_of(point.release), self.source_of(point));
+        if code == self.code_of(point.before) {
+            return Vec::new();
+        }
+        let is_same = |other: &&RestorePoint| {
+            self.code_of(other.release) == code || (source.is_some() && self.source_of(other) == source)
+        };
+        self.points.iter().filter(|other| other.at < point.at).filter(is_same).copied().collect()
+    }
+
+    fn source_of(&self, point: &RestorePoint) -> Option<Source<'_>> {
+        self.source_of_deploy(self.code_of(point.release))
+    }
+
+    fn source_of_deploy(&self, number: ReleaseNumber) -> Option<Source<'_>> {
+        let image = &self.state.release(&self.app.name, number)?.settings.image_tag;
+        Some((self.state.build(self.build_of(number)?)?.source.digest, image))
     }
 
     fn candidates_for_last_deploy(&self) -> Vec<RestorePoint> {
@@ -223,7 +251,7 @@ impl<'a> History<'a> {
     fn attempts_on(&self, base: ReleaseNumber) -> Vec<RestorePoint> {
         let code = self.code_of(base);
         let all = self.points.iter().filter(|point| self.code_of(point.before) == code);
-        let source = |point: &RestorePoint| Some(self.state.build(point.build?)?.source.digest);
+        let source = |point: &RestorePoint| self.source_of(point);
         let deployed = Vec::from_iter(all.clone().filter(|point| point.is_of_deploy()).filter_map(source));
         let is_attempt = |point: &&RestorePoint| match point.occasion {
             Occasion::Deploy | Occasion::FailedDeploy => true,

@@ -253,3 +253,21 @@ fn a_rollback_to_code_whose_migration_was_undone_migrates_again() {
     change(&mut world, Rollback { app: app(), to: Some(ReleaseNumber(2)) });
     assert!(planned(&world, None).unwrap_err().contains("several"));
 }
+
+#[test]
+fn no_second_migration_is_undone_unasked() {
+    let mut world = shop();
+    ["first", "second"].into_iter().for_each(|code| _ = deploy(&mut world, code));
+    deploy_and_undo(&mut world, "third");
+    change(&mut world, Rollback { app: app(), to: Some(ReleaseNumber(1)) });
+    assert!(planned(&world, None).unwrap_err().contains("several"));
+}
+
+#[test]
+fn a_migration_during_which_the_app_was_removed_keeps_its_restore_point() {
+    let mut world = shop();
+    let at = migrate(&mut world, "bad", None);
+    let deletion = crate::trash::destroy(&mut world, "shop");
+    crate::trash::undelete(&mut world, deletion);
+    assert_eq!(planned(&world, None), Ok((1, at)));
+}
