@@ -135,6 +135,12 @@ impl State {
         }
     }
 
+    /// An app that is being detached from the service, and gets its former URL back if that fails.
+    pub(crate) fn being_detached_from(&self, service: &AppName) -> Option<&AppName> {
+        let is_attachment = |link: &Link| link.app == *service && link.variable.is_some();
+        self.undo.values().find(|row| row.undo.links.values().flatten().any(is_attachment)).map(|row| &row.app)
+    }
+
     fn edit_undo(&mut self, deployment: DeploymentId, app: &AppName, change: impl FnOnce(&mut Undo)) {
         let mut undo = self.undo.remove(&deployment).map(|row| row.undo.clone()).unwrap_or_default();
         change(&mut undo);
@@ -164,6 +170,7 @@ impl State {
             (counts.iter().any(|(process, count)| count.is_some() || !sizes.contains_key(process)), COUNT_RESTORED),
             (!autoscale.is_empty(), "the autoscaling rules are as they were"),
         ];
+        let urls = Vec::from_iter(links.keys().filter_map(|link| settings.links.get(link)?.variable.clone()));
         if !links.is_empty() {
             self.edit_links(name, |all| patch(all, links));
         }
@@ -181,6 +188,7 @@ impl State {
             undone.scale.insert(process.clone(), Scale { count, size: *settings.sizes.get(process).unwrap_or(&size) });
         }
         self.put_app(undone);
+        self.note_managed_env(name, urls.iter());
         // Before the first release there is only `[scale]` to take back, which is not worth a mention.
         restored.into_iter().filter(|(changed, _)| *changed && app.live.is_some()).map(|(_, what)| what).collect()
     }

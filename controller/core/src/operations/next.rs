@@ -132,8 +132,11 @@ fn begin(state: &State, operation: &Operation, step: &Step) -> Next {
         | Step::Link { .. }
         | Step::AddPassword { .. }
         | Step::UpdateRoles { .. }
-        | Step::GivePassword { .. }
         | Step::LeadOutside { .. } => Next::Prepare,
+        Step::GivePassword { service } => match state.being_detached_from(service) {
+            Some(app) => wait(format!("{app} is being detached")),
+            None => Next::Prepare,
+        },
         Step::Replicate { .. }
         | Step::Start { .. }
         | Step::AwaitOldServos { .. }

@@ -1,5 +1,7 @@
 //! A rollback brings back code, and leaves credentials, attachments, volumes and shared variables as they are.
 
+use pontoon_core::Reply;
+
 use super::after_other_steps::{create_in, live_env, set, share};
 use super::*;
 
@@ -117,4 +119,14 @@ fn an_attachment_during_the_first_deployment_reaches_the_servos() {
     world.apply(attach("new")).unwrap();
     world.converge();
     assert_eq!(live_env(&world, "new"), "URL=url");
+}
+
+#[test]
+fn the_url_of_a_failed_attachment_does_not_return() {
+    let mut world = world();
+    let Ok(Reply::Release { number, deployment }) = world.apply(attach("blog")) else { panic!("no release") };
+    world.apply(CancelDeployment { app: name("blog"), deployment }).unwrap();
+    world.apply(Rollback { app: name("blog"), to: Some(number) }).unwrap();
+    world.converge();
+    assert_eq!(live_env(&world, "blog"), "");
 }
