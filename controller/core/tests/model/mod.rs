@@ -34,8 +34,9 @@ fn report(all: &[Failure]) {
     let mut examples = Vec::from_iter(all);
     examples.sort_by_key(|failure| (Reverse(count(failure.action)), failure.action, failure.length));
     examples.dedup_by_key(|failure| failure.action);
+    let seeds = Vec::from_iter(all.iter().map(|failure| failure.seed));
     for example in examples.into_iter().take(EXAMPLES_OF_RULE) {
-        println!("\nBROKEN by {} seeds: {}\n{}", all.len(), example.rule, example.shrunk());
+        println!("\nBROKEN by the seeds {seeds:?}: {}\n{}", example.rule, example.shrunk());
     }
 }
 

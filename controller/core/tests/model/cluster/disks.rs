@@ -26,6 +26,8 @@ pub struct Migration {
     pub app: Identity,
     pub program: usize,
     pub placed_at: Timestamp,
+    /// Whether its program was live already.
+    pub was_live: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -28,7 +28,8 @@ impl Cluster {
         let (state, app) = (self.state.clone(), &servo.app);
         if servo.process == ProcessName::release() {
             let (program, placed_at) = (number_of(spec.bundle), servo.created_at);
-            let migration = Migration { app: self.records.identities.apps[app], program, placed_at };
+            let was_live = state.live_release(app).is_some_and(|live| live.bundle == spec.bundle);
+            let migration = Migration { app: self.records.identities.apps[app], program, placed_at, was_live };
             for (_, link) in state.links_of(app).filter(|(_, link)| link.variable.is_some()) {
                 self.write(app, &link.app, Some(migration));
             }

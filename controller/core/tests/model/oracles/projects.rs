@@ -45,7 +45,8 @@ fn note_granted_hosts(cluster: &mut Cluster, command: &Command) {
         Command::AddToProject(AddToProject { app, create: false, .. }) => app,
         _ => return,
     };
-    for row in cluster.state.edge().domains_of(app) {
+    let with_standby = cluster.state.standby_of(app).into_iter().chain([app]);
+    for row in with_standby.flat_map(|app| cluster.state.edge().domains_of(app)) {
         let grants = Vec::from_iter(rivals(&cluster.state, row).map(|rival| host_grant(cluster, row, rival)));
         cluster.records.projects.granted_hosts.extend(grants);
     }
@@ -69,6 +70,14 @@ pub fn after_command(cluster: &mut Cluster, before: &State, command: &Command) {
                 may && project_of(before, name) != project_of(state, name)
             };
             links(state).filter(|(from, to)| takes_links(*from) || takes_links(*to)).for_each(grant);
+        }
+        // A clone has the variables of its original.
+        Command::CreateProject(CreateProject { copy: Some(copy), .. }) => {
+            for (original, (clone, _)) in &copy.apps {
+                if decisions.with_failures.contains(&apps[original]) {
+                    decisions.with_failures.insert(apps[clone]);
+                }
+            }
         }
         Command::AdvanceVolumeTask(AdvanceVolumeTask { app, step: TaskStep::Promoted, .. }) => {
             before.links_to(app).for_each(|(user, ..)| grant((user, before.standby_of(app).unwrap())));

@@ -92,9 +92,18 @@ fn check_moment(cluster: &mut Cluster, runs: &[Migration], at: Timestamp, target
     let found = format!("it keeps the migrations of {kept:?}, undoes those of {undone:?}, and runs {target}");
     // The release command of the restore point may not have reached this database.
     let first = discarded.first().filter(|run| run.placed_at == at);
-    if chosen != Chosen::Moment && first.is_some_and(|run| run.program != target && kept.contains(&run.program)) {
+    // Whoever chooses a moment or a release gets the program that was live then.
+    let is_as_chosen = chosen != Chosen::Nothing && first.is_some_and(|run| run.was_live);
+    // The cluster keeps only an app's last deployments. Data as the chosen release had it is right without them.
+    let is_known = |run: &Migration| cluster.state.deployments().any(|row| row.restore_point == Some(run.placed_at));
+    let original = first.and_then(|first| runs.iter().find(|run| run.program == first.program));
+    let is_forgotten = chosen == Chosen::Release && original.is_some_and(|run| !is_known(run));
+    if chosen != Chosen::Moment
+        && !is_forgotten
+        && first.is_some_and(|run| run.program != target && kept.contains(&run.program))
+    {
         cluster.breaks("a data rollback goes to before the first run of a migration", found);
-    } else if first.is_some_and(|run| run.program == target && undone.contains(&target)) {
+    } else if !is_as_chosen && first.is_some_and(|run| run.program == target && undone.contains(&target)) {
         cluster.breaks("a data rollback never puts the bad build live", found);
     } else if chosen == Chosen::Nothing && undone.iter().filter(|program| **program != target).count() > 1 {
         cluster.breaks("a data rollback undoes one migration, unless told otherwise", found);

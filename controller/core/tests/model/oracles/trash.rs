@@ -21,6 +21,9 @@ pub struct Item {
     pub stores: BTreeSet<Store>,
     /// The names of its apps and its data.
     names: BTreeSet<AppName>,
+    /// Where its volumes were.
+    hosts: BTreeSet<HostName>,
+    pub is_of_former_level: bool,
     revocations: usize,
     /// A rescue begins the next one, without the files that were on hosts.
     epoch: u64,
@@ -85,11 +88,14 @@ pub fn note_deletions(cluster: &mut Cluster, before: &State) {
         let apps = BTreeMap::from_iter(gone.map(|app| (app.name.clone(), describe(&app.name))));
         let mut names = BTreeSet::from_iter(apps.keys().flat_map(|app| [app, before.data_owner(app)]).cloned());
         names.insert(deletion.what.name().parse().unwrap());
+        let hosts = names.iter().filter_map(|name| Some(before.volumes_of(name)?.host.clone())).collect();
         let left = data::known(state);
         let stores = data::known(before).into_keys().filter(|store| !left.contains_key(store)).collect();
         let project = deletion.project.as_ref().and_then(|name| records.identities.of_project(name));
         let revocations = records.revoked_passwords.len();
-        records.trash.insert(deletion.id, Item { project, apps, stores, names, revocations, epoch: state.epoch() });
+        let (is_of_former_level, epoch) = (state.feature_level() < pontoon_core::level::RULES, state.epoch());
+        let item = Item { project, apps, stores, names, hosts, is_of_former_level, revocations, epoch };
+        records.trash.insert(deletion.id, item);
     }
 }
 
@@ -108,7 +114,7 @@ pub fn after_command(cluster: &mut Cluster, before: &State, command: &Command) {
         for part in deleted.parts.difference(&parts(&state, app)) {
             let rule = match part {
                 Part::Named { name, .. } if is_noted(name) => continue,
-                Part::Replicas if lacks_hosts && is_noted("replicas") => continue,
+                Part::Replicas if (lacks_hosts || is_noted("gone back in time")) && is_noted("replicas") => continue,
                 Part::Replicas => "a database returns with its replicas",
                 Part::Named { .. } => "a restore names what it leaves out",
                 Part::Own(_) => "an app returns with its settings",
@@ -154,7 +160,10 @@ pub fn check_refusal(cluster: &mut Cluster, deletion: &Deletion, refusal: &Rejec
     };
     let is_in_use = |name: &AppName| {
         let is_other_group = state.group_named(name).is_some() && identities.of_owner(state, name) != item.project;
+        // Version 1.0 lets a group take the name of an app in the trash.
+        let is_taken = item.is_of_former_level && item.apps.contains_key(name) && state.group_named(name).is_some();
         is_other_group
+            || is_taken
             || state.apps_of_owner(name).iter().any(|app| state.app(app).is_some())
             || state.volume_task(name).is_some()
     };
@@ -162,6 +171,15 @@ pub fn check_refusal(cluster: &mut Cluster, deletion: &Deletion, refusal: &Rejec
         item.names.contains(owner)
             && cluster.disks.stores.get(&store).is_none_or(|content| content.project != item.project)
     });
+    let is_elsewhere = |row: &VolumesRow| item.hosts.iter().any(|host| *host != row.host);
+    let has_moved = item.names.iter().filter_map(|name| state.volumes_of(name)).any(|row| is_elsewhere(row));
+    let is_rotating = state.apps().any(|app| {
+        let password = state.live_release(&app.name).and_then(|live| live.env.get(ServiceSettings::PASSWORD));
+        password.is_some_and(|running| app.env.get(ServiceSettings::PASSWORD) != Some(running))
+    });
+    if has_moved || is_rotating {
+        return;
+    }
     let has_quota = project.is_some_and(|project| project.quota != Quota::default());
     if !has_quota && !is_project_in_the_way && !item.names.iter().any(is_in_use) && !has_foreign_data {
         cluster.breaks("a restore is refused only if something is in its way", refusal.message.clone());
