@@ -35,6 +35,10 @@ impl App {
         Ok((Self { pid: Pid::from_raw(child.id().cast_signed()) }, child))
     }
 
+    pub fn group(&self) -> Pid {
+        self.pid
+    }
+
     /// Forwards a signal to the whole group. Does nothing if the group has exited.
     pub fn signal(&self, signal: Signal) {
         match killpg(self.pid, signal) {

@@ -13,7 +13,7 @@ pub const USAGE: &str = "usage: pontoon-init [--gate FILE] [--lease FILE] [--pid
 
 /// How long processes that outlive the command may take to exit before they are killed. `docker stop` has the same
 /// default.
-const GRACE_DEFAULT: Duration = Duration::from_secs(10);
+pub const GRACE_DEFAULT: Duration = Duration::from_secs(10);
 
 /// The parsed command line.
 #[derive(Debug, PartialEq, Eq)]

@@ -17,11 +17,14 @@
 
 mod app;
 mod arguments;
+mod launchers;
 mod lease;
 mod leftovers;
 mod prepare;
+mod processes;
 mod session;
 mod supervise;
+mod termination;
 
 use std::process::ExitCode;
 

@@ -14,9 +14,10 @@ use signal_hook::iterator::Signals;
 
 use crate::EXIT_OWN_FAILURE;
 use crate::app::{App, StartError};
-use crate::arguments::Arguments;
+use crate::arguments::{Arguments, GRACE_DEFAULT};
 use crate::lease::Lease;
-use crate::{leftovers, prepare};
+use crate::termination::Termination;
+use crate::{leftovers, prepare, processes};
 
 /// The signals that are forwarded to the app. SIGWINCH stops Apache, and images of it name it as their stop signal.
 const FORWARDED: [i32; 7] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGWINCH];
@@ -44,8 +45,10 @@ pub fn run(arguments: &Arguments) -> Result<u8, SuperviseError> {
     let mut lease = arguments.lease.as_deref().map(|file| await_lease(file, &mut signals)).transpose()?;
     let app = App::start(&arguments.command, &arguments.command_arguments)
         .map_err(|source| SuperviseError::Start { source })?;
-    let code = until_ended(&app, &mut signals, lease.as_mut())?;
-    leftovers::end(lease.map_or(arguments.grace, |lease| lease.left().min(arguments.grace)));
+    let (code, termination) = until_ended(&app, &mut signals, lease.as_mut())?;
+    // After a crash, a long grace period would only delay the restart.
+    let grace = if termination.is_some() { arguments.grace } else { arguments.grace.min(GRACE_DEFAULT) };
+    leftovers::end(lease.map_or(grace, |lease| lease.left().min(grace)), termination.unwrap_or_default());
     Ok(code)
 }
 
@@ -63,21 +66,39 @@ fn await_lease(file: &Path, signals: &mut Signals) -> Result<Lease, SuperviseErr
 }
 
 /// Forwards signals and reaps children until the main process of the app has exited.
-fn until_ended(app: &App, signals: &mut Signals, mut lease: Option<&mut Lease>) -> Result<u8, SuperviseError> {
+fn until_ended(
+    app: &App,
+    signals: &mut Signals,
+    mut lease: Option<&mut Lease>,
+) -> Result<(u8, Option<Termination>), SuperviseError> {
+    let mut termination = None::<Termination>;
     loop {
-        for number in signals.wait() {
+        let received = match &mut termination {
+            // No SIGCHLD tells of the exit of a grandchild.
+            Some(termination) if termination.has_deferred() => {
+                let running = processes::descendants();
+                // In between, so that a launcher can exit by itself, with the code of its script.
+                std::thread::sleep(leftovers::POLL_INTERVAL);
+                termination.signal_launchers(&running);
+                signals.pending()
+            }
+            _ => signals.wait(),
+        };
+        for number in received {
             if number == SIGCHLD {
                 // Reap all children, as several exits may lead to a single SIGCHLD.
                 let ended = reap().into_iter().find_map(|status| app.exit_code(status));
                 if let Some(code) = ended {
-                    return Ok(code);
+                    return Ok((code, termination));
                 }
             } else if number == SIGALRM {
                 if lease.as_mut().is_some_and(|lease| !lease.holds()) {
                     app.signal(Signal::SIGKILL);
-                    leftovers::none_left_within(Duration::ZERO, Some(Signal::SIGKILL));
+                    leftovers::none_left_within(Duration::ZERO, leftovers::kill);
                     return Err(SuperviseError::NoLease);
                 }
+            } else if number == SIGTERM {
+                termination = Some(Termination::begin(app));
             } else if let Ok(signal) = Signal::try_from(number) {
                 app.signal(signal);
             }

@@ -2,3 +2,4 @@ mod lease;
 mod session;
 mod supervision;
 mod support;
+mod termination;

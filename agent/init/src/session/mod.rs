@@ -25,6 +25,7 @@ use self::signals::Pending;
 use crate::arguments::Arguments;
 use crate::leftovers;
 use crate::supervise::reap;
+use crate::termination::Termination;
 
 pub use one_off::await_session;
 pub use program::on_terminal;
@@ -136,7 +137,7 @@ impl Session {
             if code.is_none() && ended.is_some() {
                 code = ended;
                 self.program.close_input();
-                leftovers::end(grace);
+                leftovers::end(grace, Termination::default());
             }
         }
     }
@@ -148,8 +149,8 @@ impl Session {
         self.program.signal(Signal::SIGCONT);
         // With its terminal, jobs in other process groups get the signal, too.
         self.program.disconnect();
-        if !leftovers::none_left_within(HANG_UP_GRACE, None) {
-            leftovers::end(grace);
+        if !leftovers::none_left_within(HANG_UP_GRACE, |_| ()) {
+            leftovers::end(grace, Termination::default());
         }
     }
 
