@@ -269,13 +269,17 @@ async fn failures_in_docker_are_reported() {
     let failing = servo(3, bundle, "python3 -c 'print(\"the reason\"); raise SystemExit(7)'");
     let one_off = ServoSpec { one_off: true, listens: false, ..servo(4, bundle, "cat name.txt") };
     let compound = ServoSpec { one_off: true, listens: false, ..servo(5, bundle, "X=1 env | grep '^X='; exit 5") };
-    scene.controller.assign(vec![deaf, absent, failing, one_off, compound], vec![]);
+    let health = HealthCheck { path: None, timeout: Duration::from_secs(5) };
+    let command = "python3 -c 'import socket; socket.create_server((\"\", 3000)).accept()'";
+    let fixed_port = ServoSpec { health, ..servo(6, bundle, command) };
+    scene.controller.assign(vec![deaf, absent, failing, one_off, compound, fixed_port], vec![]);
     for (id, reason, last) in [
-        (1, "not ready within 1 s: nothing listens on port 8080", None),
+        (1, "not ready within 1 s: nothing listens on port 8080 or any other", None),
         (2, "exited with code 127", None),
         (3, "exited with code 7", Some("the reason")),
         (4, "exited with code 0", Some("guestbook")),
         (5, "exited with code 5", Some("X=1")),
+        (6, "but the app listens on 0.0.0.0:3000. ", None),
     ] {
         scene
             .controller

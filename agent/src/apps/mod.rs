@@ -2,6 +2,7 @@
 
 pub mod diff;
 pub mod journal;
+mod not_listening;
 pub mod ports;
 pub mod ready;
 pub(crate) mod reconcile;

@@ -92,6 +92,8 @@ pub enum Health {
     /// The first page returns 400 or a server error, and no path is configured. That alone is no failure: the controllers compare it with
     /// the previous release.
     ServerError(u16),
+    /// It accepts no connection.
+    NotListening,
     /// The reason, and the HTTP status if there was a response.
     Bad(String, Option<u16>),
 }
@@ -103,20 +105,17 @@ impl Check {
         loop {
             let left = timeout.saturating_sub(started.elapsed());
             let health = match self.run(left.clamp(ANSWER_TIMEOUT, PAGE_TIMEOUT)).await {
-                None if !left.is_zero() => {
+                Health::NotListening if !left.is_zero() => {
                     tokio::time::sleep(if started.elapsed() < FAST_PHASE { CONNECT_INTERVAL } else { FAST_INTERVAL })
                         .await;
                     continue;
                 }
-                health => health.unwrap_or_else(|| self.not_listening()),
+                health => health,
             };
             let waited = started.elapsed();
             match health {
                 // An app that refuses its host name is not still starting.
                 Health::Good | Health::ServerError(400) => return health,
-                Health::Bad(why, status) if waited >= timeout => {
-                    return Health::Bad(format!("not ready within {} s: {why}", timeout.as_secs()), status);
-                }
                 error if waited >= timeout => return error,
                 _ if self.command.is_some() => tokio::time::sleep(COMMAND_INTERVAL).await,
                 _ => tokio::time::sleep(if waited < FAST_PHASE { FAST_INTERVAL } else { SLOW_INTERVAL }).await,
@@ -125,20 +124,16 @@ impl Check {
     }
 
     pub async fn once(&self) -> Health {
-        self.run(PAGE_TIMEOUT).await.unwrap_or_else(|| self.not_listening())
+        self.run(PAGE_TIMEOUT).await
     }
 
-    fn not_listening(&self) -> Health {
-        let port = self.address.port();
-        Health::Bad(format!("nothing listens on port {port} (the app must listen on 0.0.0.0 and on $PORT)"), None)
-    }
-
-    /// Runs one check; `None` if nothing listens. `page_timeout` is the timeout if no path is configured.
-    async fn run(&self, page_timeout: Duration) -> Option<Health> {
-        Some(match &self.command {
-            Some(command) => command.run().await,
-            None => self.request(self.connect().await?, page_timeout).await,
-        })
+    /// Runs one check. `page_timeout` is the timeout if no path is configured.
+    async fn run(&self, page_timeout: Duration) -> Health {
+        if let Some(command) = &self.command {
+            return command.run().await;
+        }
+        let Some(stream) = self.connect().await else { return Health::NotListening };
+        self.request(stream, page_timeout).await
     }
 
     async fn request(&self, stream: TcpStream, page_timeout: Duration) -> Health {
@@ -233,6 +228,7 @@ impl Trend {
                 return (!std::mem::replace(&mut self.healthy, true)).then_some(ServoStatus::Ready);
             }
             Health::ServerError(status) => Some(status),
+            Health::NotListening => None,
             Health::Bad(_, status) => status,
         };
         let since = *self.failing_since.get_or_insert(now);
@@ -396,8 +392,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_reason_names_what_has_failed() {
-        let Health::Bad(why, _) = connect_only(closed()).wait(Duration::ZERO).await else { panic!("nothing listens") };
-        assert!(why.starts_with("not ready within 0 s: nothing listens on port"), "{why}");
+        assert_eq!(connect_only(closed()).wait(Duration::ZERO).await, Health::NotListening);
         let erring = answering(b"HTTP/1.1 503 Busy\r\ncontent-length: 0\r\n\r\n").await;
         assert_eq!(root(erring).wait(Duration::ZERO).await, Health::ServerError(503));
     }

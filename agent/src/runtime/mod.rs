@@ -4,6 +4,7 @@ pub mod docker;
 pub(crate) mod exec;
 pub mod fake;
 pub(crate) mod lease;
+mod listeners;
 pub mod origin;
 mod own_network;
 pub mod process;
@@ -360,6 +361,11 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// The file of a running servo's network namespace, and its address there. A restart gives it another file.
     fn network_namespace(&self, _servo: ServoId) -> BoxFuture<'_, Option<(PathBuf, IpAddr)>> {
+        Box::pin(std::future::ready(None))
+    }
+
+    /// The TCP addresses that a running servo listens on; `None` if they cannot be observed.
+    fn listeners(&self, _servo: ServoId) -> BoxFuture<'_, Option<Vec<SocketAddr>>> {
         Box::pin(std::future::ready(None))
     }
 

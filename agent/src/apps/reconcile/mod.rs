@@ -188,7 +188,7 @@ impl Reconciler {
             let status = match tokio::time::timeout(ADOPT_TIMEOUT, check.once()).await {
                 Ok(Health::Good) => Some(ServoStatus::Ready),
                 Ok(Health::ServerError(status)) => Some(ServoStatus::Unhealthy { http_status: Some(status) }),
-                Ok(Health::Bad(..)) | Err(_) => None,
+                Ok(Health::Bad(..) | Health::NotListening) | Err(_) => None,
             };
             (servo, attempt, check, status)
         });

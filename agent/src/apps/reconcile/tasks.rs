@@ -10,6 +10,7 @@ use tracing::Instrument as _;
 
 use super::Note;
 use super::starter::{StartSlot, Starter};
+use crate::apps::not_listening;
 use crate::apps::ready::{Check, Health, Trend};
 use crate::bundles::blobs::Blobs;
 use crate::observability::kept_logs::KeptLogs;
@@ -28,6 +29,8 @@ const STOPS_AT_ONCE: usize = 32;
 const STOP_RETRY: Duration = Duration::from_secs(1);
 /// How long a report may wait for the last lines of output.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a report may wait for the addresses that a servo listens on.
+const LISTENERS_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Tasks {
     pub(super) runtime: Arc<dyn Runtime>,
@@ -146,11 +149,17 @@ impl Tasks {
                 () = token.cancelled() => return,
                 () = free_slot => return,
             };
+            let not_ready = async |why: String| {
+                let reason = format!("not ready within {} s: {why}", timeout.as_secs());
+                Err(Exit { code: -1, reason, last_lines: last_lines(&*runtime, servo).await })
+            };
             let result = match waited {
                 Health::Good => Ok(ServoStatus::Ready),
                 Health::ServerError(status) => Ok(ServoStatus::Unhealthy { http_status: Some(status) }),
-                Health::Bad(reason, _) => {
-                    Err(Exit { code: -1, reason, last_lines: last_lines(&*runtime, servo).await })
+                Health::Bad(why, _) => not_ready(why).await,
+                Health::NotListening => {
+                    let listeners = tokio::time::timeout(LISTENERS_TIMEOUT, runtime.listeners(servo)).await;
+                    not_ready(not_listening::reason(check.address.port(), listeners.ok().flatten().as_deref())).await
                 }
             };
             let _ = notes.send(Note::Probed { servo, attempt, check, result }).await;

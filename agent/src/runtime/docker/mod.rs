@@ -432,6 +432,10 @@ impl Runtime for DockerRuntime {
         Box::pin(self.namespace_of(servo))
     }
 
+    fn listeners(&self, servo: ServoId) -> BoxFuture<'_, Option<Vec<std::net::SocketAddr>>> {
+        Box::pin(self.listeners_of(servo))
+    }
+
     fn set_paused(&self, servo: ServoId, paused: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {
         if paused { Box::pin(self.pause_servo(servo)) } else { Box::pin(self.resume_servo(servo)) }
     }

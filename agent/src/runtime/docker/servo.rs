@@ -25,7 +25,7 @@ use super::volumes::lease_option;
 use super::{DockerRuntime, INSIDE_PORT, SupportedLimits, USER, describe, files, labels, network, status, unreachable};
 use crate::host::internal_addresses::AddressBlock;
 use crate::runtime::OwnNetwork;
-use crate::runtime::{Endpoint, Found, FoundState, Launch, RuntimeError, shell};
+use crate::runtime::{Endpoint, Found, FoundState, Launch, RuntimeError, listeners, shell};
 
 /// The maximum number of processes and threads: enough for a web server, but stops fork bombs.
 const PIDS: i64 = 256;
@@ -116,6 +116,14 @@ impl DockerRuntime {
     pub(super) async fn namespace_of(&self, servo: ServoId) -> Option<(PathBuf, IpAddr)> {
         let settings = self.inspect(servo).await.ok()??.network_settings?;
         Some((settings.sandbox_key?.into(), address(settings.networks, INSIDE_PORT)?.ip()))
+    }
+
+    pub(super) async fn listeners_of(&self, servo: ServoId) -> Option<Vec<SocketAddr>> {
+        let container = self.inspect(servo).await.ok()??;
+        let has_host_network = container.host_config?.network_mode.as_deref() == Some("host");
+        let (id, pid) = (container.id?, container.state?.pid?.try_into().ok()?);
+        let reading = move || listeners::of_container(&id, pid, has_host_network);
+        pontoon_kit::spawn_blocking(reading).await.ok()?
     }
 
     /// The state of a servo that is probably not running; `None` if its container does not exist any more.
@@ -287,6 +295,8 @@ impl DockerRuntime {
             name.eq_ignore_ascii_case(own) || spec.group.as_ref().is_some_and(|group| group.local_names.contains(name))
         };
         hosts.retain(|entry| !entry.split(':').next().is_some_and(is_dockers) && !container.host.network);
+        // An app that outlives its shell or package manager has as much time as any other.
+        let grace = vec!["--grace".to_owned(), spec.grace.as_secs().to_string()];
         ContainerCreateBody {
             hostname: container.hostname.clone(),
             image: Some(image),
@@ -294,7 +304,7 @@ impl DockerRuntime {
             env: Some(environment(spec, &program)),
             working_dir: (!program.own_image).then(|| "/app".into()),
             entrypoint: Some(vec![INIT_INSIDE.into()]),
-            cmd: Some([lease_option(spec), init_options(container, program.own_image), program.words].concat()),
+            cmd: Some([grace, lease_option(spec), init_options(container, program.own_image), program.words].concat()),
             labels: Some(labels),
             exposed_ports: launch.port.map(|_| vec![inside]),
             open_stdin: Some(container.keeps_stdin_open),

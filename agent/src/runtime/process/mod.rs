@@ -337,6 +337,12 @@ impl Runtime for ProcessRuntime {
         output::read(servo, self.folder(servo), tail, follow)
     }
 
+    fn listeners(&self, servo: ServoId) -> BoxFuture<'_, Option<Vec<std::net::SocketAddr>>> {
+        let folder = self.folder(servo);
+        let reading = move || super::listeners::of_group(Record::read(&folder).ok()??.pid);
+        Box::pin(async { pontoon_kit::spawn_blocking(reading).await.ok()? })
+    }
+
     fn usage(&self) -> BoxFuture<'_, Vec<Used>> {
         let folders = fs::read_dir(&self.folder).into_iter().flatten().flatten();
         let records = folders.filter_map(|entry| Record::read(&entry.path()).ok()?);
