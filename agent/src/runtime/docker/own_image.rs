@@ -29,11 +29,16 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const CHUNK: usize = 256 * 1024;
 
 impl DockerRuntime {
+    /// For calls about a finished build, which a timeout would throw away.
+    fn patient_engine(&self) -> Docker {
+        self.engine.clone().with_timeout(TRANSFER_TIMEOUT)
+    }
+
     /// Saves the image `id` as the bundle of a build. Returns the port that its web servos must listen on.
     pub(super) async fn save_image(&self, id: &str, job: &BuildJob) -> Result<u16, RuntimeError> {
-        let image = self.engine.inspect_image(id).await.map_err(unreachable)?;
+        let engine = self.patient_engine();
+        let image = engine.inspect_image(id).await.map_err(unreachable)?;
         check_platform(&image).map_err(failed)?;
-        let engine = self.engine.clone().with_timeout(TRANSFER_TIMEOUT);
         let saved = engine.export_image(id).map_err(|error| io::Error::other(describe(&error))).boxed();
         let reader = SyncIoBridge::new(StreamReader::new(saved));
         let (bundle, parts) = (job.bundle.clone(), job.parts.clone());
@@ -51,12 +56,13 @@ impl DockerRuntime {
             )));
         };
         // So that it need not be loaded here.
-        name(&self.engine, id, digest).await.map_err(failed)?;
+        name(&engine, id, digest).await.map_err(failed)?;
         Ok(port(&image.config.unwrap_or_default()))
     }
 
     pub(super) async fn facts_of(&self, bundle: Digest) -> Result<ImageFacts, RuntimeError> {
-        Ok(facts(self.engine.inspect_image(&name_of(bundle)).await.map_err(unreachable)?.config.unwrap_or_default()))
+        let image = self.patient_engine().inspect_image(&name_of(bundle)).await.map_err(unreachable)?;
+        Ok(facts(image.config.unwrap_or_default()))
     }
 
     /// The image of the servo's bundle, loaded if it is missing, and what runs in it.

@@ -62,12 +62,7 @@ impl DockerRuntime {
         let Recipe { context, logins, .. } = recipe;
         let session = Session { context, logins, secrets: spec.env.clone(), log: job.output.clone() };
         let control = Control::connect().await.map_err(|why| format!("cannot connect to Docker's BuildKit: {why}"))?;
-        let solved = tokio::select! {
-            solved = control.solve(request, job) => solved,
-            ended = session.serve(&control, &id) => {
-                return Err(format!("BuildKit has ended the session: {}", ended.err().unwrap_or_else(|| "no error".into())).into());
-            }
-        };
+        let solved = beside_session(control.solve(request, job), session.serve(&control, &id)).await;
         let mut solved =
             solved.map_err(|error| Cause::explain(cause(error.message()), error.message(), spec.size.memory))?;
         Ok(solved.exported.remove("containerimage.digest").ok_or("Docker did not report which image it has built")?)
@@ -129,6 +124,20 @@ impl DockerRuntime {
         }
         rules
     }
+}
+
+/// BuildKit closes a session whose health check is late, as on a busy host. By then a build mostly needs nothing more
+/// from it, and one that does fails by itself.
+async fn beside_session<T>(
+    solving: impl Future<Output = tonic::Result<T>>,
+    session: impl Future<Output = Result<(), Failure>>,
+) -> tonic::Result<T> {
+    let mut solving = std::pin::pin!(solving);
+    tokio::select! {
+        solved = &mut solving => return solved,
+        ended = session => tracing::warn!(?ended, "BuildKit has closed the session of a running build"),
+    }
+    solving.await
 }
 
 fn cause(error: &str) -> Option<Cause> {
@@ -229,5 +238,19 @@ impl Control {
             say(job, &line).await;
         }
         solved
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_build_may_finish_long_after_its_session() {
+        let solving = async {
+            tokio::time::sleep(Duration::from_secs(600)).await;
+            Ok("image")
+        };
+        assert_eq!(beside_session(solving, async { Err("closed".into()) }).await.unwrap(), "image");
     }
 }
