@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo program test-binaries test-images test next-level released test-slow test-ansible test-install test-arm64 test-compose torture verify sim model fuzz setup images build dist package release client-macos publish ci advisories check lint rustdoc book fix bench soak
+.PHONY: help demo program test-binaries test-images test next-level released test-slow test-ansible test-install test-arm64 test-compose test-apps torture verify sim model fuzz setup images build dist package release client-macos publish ci advisories check lint rustdoc book fix bench soak
 
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
@@ -77,6 +77,12 @@ test-compose: ## the same compose files with Docker Compose and with Pontoon, co
 	$(program)
 	python3 -Bu testbed/differential $(CASES)
 
+test-apps: ## deploy and use apps of real frameworks; APPS=… runs only those. Needs micromamba
+	@PONTOON_REQUIRE_DOCKER=1 hack/setup.sh
+	images/build.sh
+	$(program)
+	python3 -Bum testbed.apps $(APPS)
+
 torture: setup test-binaries ## faults from seeds on the whole product: SEEDS=1-10 FAULTS=30, SITES=3 or 5, RELEASED=BINARY. Needs root
 	PONTOON_REQUIRE_DOCKER=1 PONTOON_REQUIRE_DISKS=1 PONTOON_TORTURE_SEEDS=$(or $(SEEDS),1-10) PONTOON_TORTURE_FAULTS=$(or $(FAULTS),30) \
 		PONTOON_TORTURE_SITES=$(SITES) PONTOON_TORTURE_RELEASED=$(abspath $(RELEASED)) \
@@ -86,7 +92,7 @@ torture: setup test-binaries ## faults from seeds on the whole product: SEEDS=1-
 verify: export PONTOON_REQUIRE_DOCKER = 1
 verify: export PONTOON_REQUIRE_DISKS = 1
 verify: export PONTOON_REQUIRE_RELEASED_DATA = 1
-verify: check test test-slow sim model fuzz test-compose test-arm64 torture ## all that a release needs; takes most of a day, and root
+verify: check test test-slow sim model fuzz test-compose test-apps test-arm64 torture ## all that a release needs; takes most of a day, and root
 
 sim: ## thousands of simulated clusters: PONTOON_SIM_SEEDS=how many, or PONTOON_SIM_SEED=which one to replay
 	PONTOON_SIM_SEEDS=$${PONTOON_SIM_SEEDS:-5000} $(CARGO) test --locked --profile sim -p pontoon-consensus --lib \

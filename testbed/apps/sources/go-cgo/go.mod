@@ -1,0 +1,8 @@
+module example.org/notes
+
+go 1.26
+
+require (
+	github.com/jackc/pgx/v5 v5.14.1
+	github.com/mattn/go-sqlite3 v1.14.55
+)

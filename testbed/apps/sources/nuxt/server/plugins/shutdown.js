@@ -1,0 +1,3 @@
+import { close } from "../utils/notes.js";
+
+export default defineNitroPlugin((nitro) => nitro.hooks.hook("close", close));

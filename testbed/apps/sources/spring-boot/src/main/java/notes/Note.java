@@ -1,0 +1,9 @@
+package notes;
+
+import jakarta.persistence.Entity;
+import jakarta.persistence.Id;
+
+@Entity(name = "notes")
+public class Note {
+    @Id public String text;
+}

@@ -1,0 +1,3 @@
+import { slow } from "$lib/server/notes.js";
+
+export const GET = async () => new Response(await slow());

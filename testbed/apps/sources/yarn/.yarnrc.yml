@@ -1,0 +1,1 @@
+enableTelemetry: false
