@@ -48,7 +48,11 @@ documentation() { make rustdoc book; }
 
 second_engine() { hack/test-engines.sh; }
 
-registry() { hack/test-registry.py "${CARGO_TARGET_DIR:-target}/debug/pontoon"; }
+registry() {
+    local status=0
+    hack/test-registry.py "${CARGO_TARGET_DIR:-target}/debug/pontoon" || status=1
+    hack/test-toolchains.sh ${slice:+node-25} && return $status
+}
 
 rented_machine() { hack/test-pool.sh; }
 

@@ -14,14 +14,12 @@ readonly cache_kept=3
 step() { printf -- '-----> %s\n' "$*"; }
 note() { printf '       %s\n' "$*"; }
 fail() { printf ' !     build failed: %s\n' "$*"; exit 1; }
-# Sets a tool's output off from the build's own lines.
-indent() { sed -u 's/^/       /'; }
+# Sets a tool's output off from the build's own lines. Every Java says that it has read its options.
+indent() { stdbuf -oL sed '/^Picked up JAVA_TOOL_OPTIONS/d; s/^/       /'; }
 
 # ---- the app's own steps ---------------------------------------------------------------------------
 
-# Not for the script of Node when that of another language calls it.
 readonly has_hooks=${PONTOON_HOOKS-}
-unset PONTOON_HOOKS
 
 # As on Heroku, it gets the app's folder and one that is kept between builds.
 run_hook() { # pre_compile|post_compile
@@ -36,7 +34,16 @@ run_hook() { # pre_compile|post_compile
 run_command() {
     [ -n "${PONTOON_COMMAND-}" ] || return 1
     step "Running $PONTOON_COMMAND"
-    bash -o pipefail -ec "$PONTOON_COMMAND" 2>&1 | indent || fail "the build command failed; its output is above"
+    # A command that installs Node's packages again must get those for development, too.
+    NPM_CONFIG_INCLUDE=dev YARN_PRODUCTION=false bash -o pipefail -ec "$PONTOON_COMMAND" 2>&1 | indent ||
+        fail "the build command failed; its output is above"
+}
+
+# Runs a command of the plan, if it has that one.
+run_planned() { # COMMAND
+    [ -n "$1" ] || return 0
+    step "Running $1"
+    bash -o pipefail -ec "$1" 2>&1 | indent || fail "'$1' failed; its output is above"
 }
 
 # ---- resources and the cache -----------------------------------------------------------------------
@@ -111,3 +118,23 @@ cache_prune() { # NAME
     # Also what builds that were killed have left, and the archives of earlier images.
     find "$cache" -maxdepth 1 \( -name "$1-*.old" -o -name "$1-*.tar" -o -name "$1-part.*" -cmin +60 \) -exec rm -rf {} +
 }
+
+# ---- the steps that all languages share --------------------------------------------------------------
+
+# shellcheck source=steps/release.sh source-path=SCRIPTDIR
+. /pontoon/steps/release.sh
+# shellcheck source=steps/assets.sh source-path=SCRIPTDIR
+. /pontoon/steps/assets.sh
+# shellcheck source=steps/front-end.sh source-path=SCRIPTDIR
+. /pontoon/steps/front-end.sh
+
+# Nothing that an earlier build has left may fail this one.
+if [ -d /tmp/app ] && ! node_tool take-source /tmp/app 2>/dev/null; then
+    chmod -R u+rwX /app
+    find /app -mindepth 1 -delete
+    node_tool take-source /tmp/app || fail "could not copy the source"
+fi
+# What is newer than this file, the build has written.
+readonly started=$HOME/started
+touch "$started"
+[ -z "${PONTOON_NODE-}" ] || use_node

@@ -9,13 +9,15 @@ usage() {
 usage: build.sh [--runtime NAME]... [--force | --renew] [--run-only]
 
   --runtime NAME   only the images of this runtime, as in the file runtimes; NAME,PACKAGE,... adds Debian packages, and a last
-                   ,@LABEL installs them anew for each label
+                   ,@LABEL installs them anew for each label. ,+node-VERSION adds Node.js to the build image
   --force          make them again even if their recipe has not changed, with the newest packages
   --renew          the same, but only those that are more than a day old, so that several calls share what is below their images
   --run-only       only the images that servos run in
 
 Environment:
   PONTOON_DEBIAN_MIRROR   where debootstrap takes Debian from (where this machine's apt does, if it is a Debian)
+  PONTOON_IMAGE_REGISTRY  a registry that has the languages' official images (Docker Hub)
+  PONTOON_DOTNET_REGISTRY the registry of Microsoft's images of .NET, or a mirror of it
   DOCKER                  the docker command (docker)
   TMPDIR                  where debootstrap makes its tree (/var/tmp); not a tmpfs
 USAGE
@@ -62,6 +64,9 @@ trap 'as_root rm -rf --one-file-system "$work" 2>/dev/null || rm -rf "$work"' EX
 say() { printf '%s\n' "$*"; }
 die() { printf 'images: %s\n' "$*" >&2; exit 1; }
 
+# shellcheck source=toolchains.sh source-path=SCRIPTDIR
+. "$here/toolchains.sh"
+
 # ---- the engine ----------------------------------------------------------------------------------
 
 need_engine() {
@@ -99,15 +104,19 @@ need_room_in_engine() {
 # ---- runtimes ------------------------------------------------------------------------------------
 
 # Prints language, version and Debian suite or official image of a runtime; nothing if there is none of that name.
-facts() { awk -v name="${1%%,*}" '$1 == name { print $2, $3, $4 }' "$here/runtimes"; }
+facts() {
+    awk -v name="${1%%,*}" 'BEGIN { any = version = name; gsub(/[0-9]+/, "*", any); sub(/^[a-z]+-/, "", version) }
+        $1 == name { print $2, $3, $4; exit }
+        $1 == any { sub(/\*(\.\*)?/, version, $4); print $2, version, $4; exit }' "$here/runtimes"
+}
 
 is_official() { [[ $1 = *:* ]]; } # SUITE_OR_IMAGE
 
 # The runtime without a language, which those of that suite are made from.
 base_of() { awk -v suite="$1" '$2 == "procfile" && $4 == suite { print $1 }' "$here/runtimes"; }
 
-# Whether Node.js makes the files that browsers load, in apps of another language.
-has_assets() { [ "$1" = php ] || [ "$1" = ruby ]; } # LANGUAGE
+# The Node.js that builds the front end of an app in another language, as a runtime; nothing if there is none.
+node_of() { [[ $1 != *,+node-* ]] || echo "${1##*,+}"; } # RUNTIME
 
 folder_of() { if [ "$1" = procfile ]; then echo base; else echo "$1"; fi; } # LANGUAGE
 
@@ -133,7 +142,11 @@ recipe_of_debian() { recipe_hash -- debian "$debian_recipe" "$1" "$mirror"; } # 
 
 recipe_of() { # run|build RUNTIME
     local kind=$1 runtime=$2 language version suite parent
-    if [[ $runtime = *,* ]]; then
+    if [ -n "$(node_of "$runtime")" ]; then
+        recipe_hash node/Dockerfile.front-end -- "$(recipe_of build "${runtime%,+*}")" \
+            "$(recipe_of run "$(node_of "$runtime")")"
+        return
+    elif [[ $runtime = *,* ]]; then
         recipe_hash -- "$kind" "$runtime" "$(recipe_of "$kind" "${runtime%%,*}")"
         return
     fi
@@ -149,11 +162,11 @@ recipe_of() { # run|build RUNTIME
     ! is_official "$suite" || folders+=(base)
     case $kind in
         # A change of the build script leaves the run image alone.
-        run) mapfile -t files < <(cd "$here" && find "${folders[@]}" -type f ! -name build.sh ! -name test.sh ! -name Dockerfile.build | LC_ALL=C sort) ;;
+        run) mapfile -t files < <(cd "$here" && find "${folders[@]}" -type f ! -name build.sh ! -name test.sh \
+            ! -name Dockerfile.build ! -name Dockerfile.front-end | LC_ALL=C sort) ;;
         build)
-            files=(build-lib.sh "$folder/Dockerfile.build" "$folder/build.sh")
-            [ "$language" != python ] || files+=(node/build.sh)
-            ! has_assets "$language" || files+=(add-node.sh build-assets.sh node/build.sh)
+            mapfile -t files < <(cd "$here" && find steps -maxdepth 1 -type f | LC_ALL=C sort)
+            files+=(build-lib.sh "$folder/Dockerfile.build" "$folder/build.sh")
             ;;
     esac
     recipe_hash "${files[@]}" -- "$kind" "$version" "$parent"
@@ -305,12 +318,21 @@ quietly_build() { # IMAGE DOCKER_BUILD_ARGS...
     fi
 }
 
-need_official() { # IMAGE LANGUAGE VERSION
+has_official() { # IMAGE VERSION
     if ! $force && "$docker" image inspect "$1" >/dev/null 2>&1; then return; fi
-    say "pulling $1"
-    timeout "$official_pull_seconds" "$docker" pull --quiet "$1" >"$work/pull-$3" 2>&1 || "$docker" image inspect "$1" >/dev/null 2>&1 ||
+    pull "$1" "$work/pull-$2"
+}
+
+# Writes a Dockerfile that has conda-forge's Python where the official image has its own.
+instead_of_official() { # IMAGE LANGUAGE VERSION DIRECTORY
+    [ "$2" = python ] && command -v micromamba >/dev/null ||
         die "$2 $3 comes from the image $1, which could not be pulled: $(tail -n 1 "$work/pull-$3"). Without a registry there are" \
             "$(awk -v language="$2" '$2 == language && $4 !~ /:/ { printf "%s%s-%s", comma, $2, $3; comma = ", " }' "$here/runtimes")"
+    say "the makers' image of $2-$3 cannot be pulled; falling back to conda-forge"
+    make_debian trixie
+    copy_from_conda_forge "python=$3" /opt/python "$4/python"
+    sed -i -e 's|@PARENT@|pontoon/base:trixie|' -e '/^FROM/a COPY python /opt/python' \
+        -e '/^FROM/a RUN ln -s /opt/python/bin/python* /usr/local/bin/ && cp /opt/python/origin /usr/local/' "$4/Dockerfile"
 }
 
 make_image() { # run|build RUNTIME
@@ -335,7 +357,11 @@ make_image() { # run|build RUNTIME
 put_context() { # run|build RUNTIME DIRECTORY
     local language version suite parent folder file name
     mkdir -p "$3/pontoon"
-    if [[ $2 = *,* ]]; then
+    if [ -n "$(node_of "$2")" ]; then
+        sed -e "s|@PARENT@|$(image_of build "${2%,+*}")|" -e "s|@NODE@|$(image_of run "$(node_of "$2")")|" \
+            "$here/node/Dockerfile.front-end" >"$3/Dockerfile"
+        return
+    elif [[ $2 = *,* ]]; then
         name=${2#*,}
         name=${name%,@*}
         # With the whole runtime in the instruction, Docker's cache does not answer for another @LABEL.
@@ -353,26 +379,25 @@ put_context() { # run|build RUNTIME DIRECTORY
     esac
     cp "$folder/Dockerfile.$1" "$3/Dockerfile"
     if [ "$1" = run ] && is_official "$suite"; then
-        need_official "$suite" "$language" "$version"
-        parent=$suite folders+=("$here/base")
+        parent=$(in_registry "$suite") folders+=("$here/base")
         # What run-base adds to Debian comes before what is the language's own.
         { cat "$here/base/Dockerfile.run"; sed '/^FROM/d' "$folder/Dockerfile.run"; } >"$3/Dockerfile"
+        has_official "$parent" "$version" || instead_of_official "$parent" "$language" "$version" "$3"
     fi
     # As text, since older engines know no variables before FROM.
-    sed -i -e "s|@PARENT@|$parent|" -e "s|@VERSION@|$version|" "$3/Dockerfile"
+    sed -i -e "s|@PARENT@|$parent|" -e "s|@VERSION@|$version|g" "$3/Dockerfile"
+    put_toolchain "$1" "$2" "$version" "$3/toolchain"
     # For recipes that download something besides Debian packages, from behind a company's proxy too.
     cp "${SSL_CERT_FILE:-/etc/ssl/certs/ca-certificates.crt}" "$3/ca-certificates.crt" 2>/dev/null || : >"$3/ca-certificates.crt"
     if [ "$1" = build ]; then
         install -m 0755 "$folder/build.sh" "$3/pontoon/build"
         install -m 0644 "$here/build-lib.sh" "$3/pontoon/"
-        # Agents replace an image without it before a build that has a command or hooks.
-        echo 'LABEL pontoon.steps=1' >>"$3/Dockerfile"
-        [ "$language" != python ] || install -m 0755 "$here/node/build.sh" "$3/pontoon/build-node"
-        if has_assets "$language"; then
-            install -m 0755 "$here/add-node.sh" "$3/pontoon/add-node"
-            install -m 0755 "$here/build-assets.sh" "$3/pontoon/build-assets"
-            install -m 0755 "$here/node/build.sh" "$3/pontoon/build-node"
-        fi
+        install -D -m 0644 -t "$3/pontoon/steps" "$here"/steps/*.*
+        # A new volume gets the owner of its folder.
+        mkdir "$3/cache"
+        echo 'COPY --chown=10001:10001 cache /cache' >>"$3/Dockerfile"
+        # Agents replace an image with another number before a build.
+        echo 'LABEL pontoon.steps=2' >>"$3/Dockerfile"
         return
     fi
     find "${folders[@]}" -type f | while read -r file; do
@@ -392,11 +417,16 @@ make_suite() { # SUITE
 }
 
 make_runtime() { # RUNTIME
-    local kind plain=${1%%,*}
+    local kind plain=${1%%,*} without_node=${1%,+node-*}
     for kind in "${kinds[@]}"; do
         make_image "$kind" "$plain"
-        [ "$plain" = "$1" ] || make_image "$kind" "$1"
+        [ "$plain" = "$without_node" ] || make_image "$kind" "$without_node"
     done
+    if [ "$1" != "$without_node" ] && [ "$kind" = build ]; then
+        make_suite bookworm
+        make_image run "$(node_of "$1")"
+        make_image build "$1"
+    fi
 }
 
 # Runs a function for each name at the same time: what they make shares nothing, and waits mostly for the network and the disk.
@@ -436,7 +466,7 @@ main() {
         [ "${runtimes[i]}" != base ] || runtimes[i]=procfile
         read -r language version suite < <(facts "${runtimes[i]}") ||
             die "unknown runtime '${runtimes[i]}': there are $(awk '!/^#/ { printf "%s%s", comma, $1; comma = ", " }' "$here/runtimes")"
-        [[ ${runtimes[i]} =~ ^[a-z0-9.,+-]+(,@[0-9.-]+)?$ ]] || die "'${runtimes[i]}' contains characters that are not valid in a package name"
+        [[ ${runtimes[i]} =~ ^[a-z0-9.,+-]+(,@[0-9.-]+)?(,\+node-[0-9]+)?$ ]] || die "'${runtimes[i]}' contains characters that are not valid in a package name"
         is_official "$suite" || suites[$suite]=
     done
 

@@ -35,22 +35,31 @@ runtime_with() { # RUNTIME PACKAGE...
     runtime=$1-$(printf %s "$*" | sha256sum | cut -c1-12)
 }
 
-# Runs /pontoon/build over a source directory; its result is in $tree, its output in $output.
+# Runs /pontoon/build over a source directory, with the plan in the variables PONTOON_*. Its result is in $tree, its output in $output.
 try_build() { # RUNTIME SOURCE
+    local name
+    local -a options=(-v "$work/tree:/app")
     tree=$work/tree
+    rm -rf "$work/release" "$work/previous"
+    install -d -o $user -g $user "$work"/{cache,release,workspace,previous}
+    [ ! -f "$tree/.pontoon/assets" ] || tar -cC "$tree" -T "$tree/.pontoon/assets" | tar -xC "$work/previous"
     rm -rf "$tree"
     cp -R "$2" "$tree"
     chown -R "$user:$user" "$tree"
-    mkdir -p "$work/cache"
-    chown "$user:$user" "$work/cache"
+    [ -z "${PONTOON_PACKAGES-}" ] || options=(-v "$tree:/tmp/app" -v "$work/workspace:/app" -e PONTOON_LAYERS=1)
+    for name in "${!PONTOON_@}"; do options+=(-e "$name"); done
     # With the memory and the cores that the agent gives a build.
-    output=$("$docker" run --rm "${confined[@]}" --memory 1g --memory-swap 1g --cpus 2 -v "$tree:/app" -v "$work/cache:/cache" \
-        -v "$ca:/etc/ssl/certs/ca-certificates.crt:ro" \
+    output=$("$docker" run --rm "${confined[@]}" --memory 1g --memory-swap 1g --cpus 2 "${options[@]}" -v "$work/cache:/cache" \
+        -v "$work/release:/tmp/release" -v "$work/previous:/tmp/previous" -v "$ca:/etc/ssl/certs/ca-certificates.crt:ro" \
         -e SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt -e PIP_CERT=/etc/ssl/certs/ca-certificates.crt \
         -e REQUESTS_CA_BUNDLE=/etc/ssl/certs/ca-certificates.crt -e NODE_EXTRA_CA_CERTS=/etc/ssl/certs/ca-certificates.crt \
-        -e PONTOON_SERVER -e PONTOON_BUILD -e PONTOON_SITE -e PONTOON_START -e PONTOON_COMMAND -e PONTOON_HOOKS -e PONTOON_NODE -e PONTOON_ASSETS \
-        -e GREETING "pontoon/build-$1:1" /pontoon/build 2>&1)
+        -e GREETING "pontoon/build-$1:1" /pontoon/build 2>&1) || return
+    [ -f "$work/release/app.tar" ] || return 0
+    find "$tree" -mindepth 1 -delete
+    for name in $(layers) /release/app.tar; do tar -xf "$work$name" -C "$tree"; done
 }
+
+layers() { find "$work/release" -name 'layer-*' -printf '%l\n' | sort; }
 
 build() { try_build "$@" || fail "$1: the build of $2: $output"; }
 

@@ -16,4 +16,4 @@ else
     step "Nothing to build (no bin/build)"
 fi
 run_hook post_compile
-step "Build done"
+finish

@@ -79,4 +79,4 @@ if [ -f "$packs/$i/bin/release" ]; then
         printf '[ -n "${%s-}" ] || export %s=%q\n' "${line%%: *}" "${line%%: *}" "${line#*: }"
     done >.profile.d/00_config_vars.sh
 fi
-step "Build done"
+finish

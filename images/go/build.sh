@@ -12,30 +12,14 @@ export GOFLAGS="-ldflags=-s ${GOFLAGS:-}"
 # Two compilers at a time, which collect garbage early enough to fit into the memory of a build.
 export GOMAXPROCS=2 GOMEMLIMIT=$(($(build_memory) * 2 / 5))MiB
 
-programs_among() { go list -e -find -f '{{if eq .Name "main"}}{{.ImportPath}}{{end}}' "$@" 2>/dev/null; }
-
-# Prints the programs to compile. The controller's source/go.rs follows the same rules when it chooses the one for `web`.
-programs() {
-    local -a packages
-    local found
-    read -ra packages < <(sed -n 's|^// +heroku install ||p' go.mod 2>/dev/null) || true
-    if [ ${#packages[@]} -gt 0 ]; then
-        programs_among "${packages[@]}"
-        return
-    fi
-    found=$(programs_among . ./cmd/...) || true
-    if [ -z "$found" ]; then
-        # In any folder, of all modules if there is a go.work.
-        mapfile -t packages < <(go list -m -f '{{.Dir}}/...')
-        found=$(programs_among "${packages[@]}")
-    fi
-    echo "$found"
-}
-
 compile() {
     local -a programs
-    mapfile -t programs < <(programs)
-    [ -n "${programs[*]}" ] || fail "no folder has a program (package main)"
+    [ -n "${PONTOON_PROGRAMS-}" ] || fail "no folder has a program (package main)"
+    mapfile -t programs <<<"$PONTOON_PROGRAMS"
+    # A pattern also matches libraries, and build constraints may leave a folder without a program.
+    go list -e -find -f '{{if eq .Name "main"}}{{.ImportPath}}{{end}}' "${programs[@]}" \
+        2>&1 >"$HOME/programs" | indent || fail "go could not find the programs; its message is above"
+    [ ! -s "$HOME/programs" ] || mapfile -t programs <"$HOME/programs"
 
     step "Fetching modules"
     go list -deps -f '{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}' "${programs[@]}" 2>&1 >"$HOME/with-c" | indent ||
@@ -47,15 +31,18 @@ compile() {
     go build -o bin/ "${programs[@]}" 2>&1 | indent || fail "go could not compile the app; its message is above"
 }
 
-step "Go app"
 run_hook pre_compile
+build_front_end
+keep_previous_assets
 # Fetches a newer Go, too, if go.mod asks for one.
 go list -m 2>&1 >/dev/null | indent || fail "go cannot use go.mod or go.work; its message is above"
-note "$(go env GOVERSION)"
+root=$(go env GOROOT)
+[ "$root" = /opt/go ] || root=
+use_toolchain Go "$(go env GOVERSION | cut -c3-)" "$root"
 run_command || compile
 run_hook post_compile
 
 # The programs need the files beside their code, but not the code.
-find . -type f -name '*.go' -delete
+find . -name node_modules -prune -o -type f -name '*.go' -exec rm {} +
 [ ! -f vendor/modules.txt ] || rm -r vendor
-step "Build done"
+finish

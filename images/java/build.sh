@@ -6,8 +6,8 @@ set -euo pipefail
 
 # Options for every Java of the build, which reads neither $HOME nor the variables for proxies and certificates.
 java_options() {
-    local scheme name
-    echo "-XX:MaxRAMPercentage=60 -Duser.home=$HOME"
+    local scheme name store
+    echo "-XX:MaxRAMPercentage=60.0 -Duser.home=$HOME"
     for scheme in http https; do
         name=${scheme}_proxy
         if [[ ${!name:-} =~ ^(https?://)?([^/@]*@)?([^:/]+):([0-9]+) ]]; then
@@ -18,32 +18,21 @@ java_options() {
     done
     [ -z "${no_proxy:-}" ] || echo "-Dhttp.nonProxyHosts=$(sed -E 's/ //g; s/(^|,)\./\1*./g; s/,/|/g' <<<"$no_proxy")"
     if [ -s "${SSL_CERT_FILE:-}" ]; then
-        java /pontoon/TrustStore.java "$SSL_CERT_FILE" "$HOME/trust-store" >&2 || return 1
-        echo "-Djavax.net.ssl.trustStore=$HOME/trust-store -Djavax.net.ssl.trustStorePassword=changeit"
+        store=$(cache_folder trust)/$(cat "$SSL_CERT_FILE" "$release/toolchains" | cache_key)
+        if [ ! -s "$store" ]; then
+            java -cp /pontoon TrustStore "$SSL_CERT_FILE" "$store.part" >&2 && mv "$store.part" "$store" || return 1
+        fi
+        echo "-Djavax.net.ssl.trustStore=$store -Djavax.net.ssl.trustStorePassword=changeit"
     fi
 }
 
-# Every Java says that it read them.
-show() { sed -u '/^Picked up JAVA_TOOL_OPTIONS/d; s/^/       /'; }
-
-# Runs a wrapper as people save it: with line ends of Windows, or not executable.
-wrapper() { # FILE ARGUMENTS...
-    sed -i 's/\r$//' "$1"
-    sh "./$1" "${@:2}"
-}
-
-maven() {
-    local -a command=(mvn) options=(--batch-mode -DskipTests "-Dmaven.repo.local=$MAVEN_USER_HOME/repository")
-    [ ! -f mvnw ] || command=(wrapper mvnw)
-    [ ! -f settings.xml ] || options+=(--settings settings.xml)
-    step "Building with Maven"
+configure_maven() {
     # Without a line for each download.
-    MAVEN_OPTS="-Dorg.slf4j.simpleLogger.log.org.apache.maven.cli.transfer.Slf4jMavenTransferListener=warn ${MAVEN_OPTS:-}" \
-        "${command[@]}" "${options[@]}" package 2>&1 | show || fail "Maven could not build the app; its message is above"
+    local quiet=-Dorg.slf4j.simpleLogger.log.org.apache.maven.cli.transfer.Slf4jMavenTransferListener=warn
+    export MAVEN_OPTS="$quiet -Dmaven.repo.local=$MAVEN_USER_HOME/repository ${MAVEN_OPTS:-}"
 }
 
-gradle() {
-    [ -f gradlew ] || fail "there is no gradlew: run 'gradle wrapper', and add the generated files to the source"
+configure_gradle() {
     # The plugin `application` packs its program twice; what is needed is the unpacked one.
     cat >"$HOME/init.gradle" <<'INIT'
 allprojects {
@@ -55,13 +44,6 @@ allprojects {
     }
 }
 INIT
-    # As on Heroku, the task `stage` runs instead of `build`.
-    local task=build
-    ! grep -qsE '^\s*(task\s+|tasks\.(register|create)\W+)stage\b' build.gradle build.gradle.kts || task=stage
-    step "Building with Gradle"
-    # In one process besides the wrapper, so that it fits into the memory of a build.
-    wrapper gradlew --no-daemon --console=plain --max-workers=2 -Pkotlin.compiler.execution.strategy=in-process \
-        --init-script "$HOME/init.gradle" "$task" -x check 2>&1 | show || fail "Gradle could not build the app; its message is above"
 }
 
 # Whether `java -jar` can start a file.
@@ -94,10 +76,23 @@ for_tomcat() { # WAR
     if { find "$folder" -type f ! -name '*.jar' -exec cat {} +; find "$folder" -name '*.jar' -exec unzip -qp {} '*.class' \;; } |
         grep -acE 'javax[./]servlet' >/dev/null; then
         step "Converting $1 from javax.* to jakarta.*"
-        javax2jakarta "$1" "$folder.war" 2>&1 | show || fail "the conversion failed; its message is above"
+        javax2jakarta "$1" "$folder.war" 2>&1 | indent || fail "the conversion failed; its message is above"
         mv "$folder.war" "$1"
     fi
     rm -r "$folder"
+}
+
+# Spring Boot also starts from its unpacked JAR, whose libraries are then a layer. Sets `command`.
+unpack_spring_boot() { # JAR
+    local main folder=${1%.jar}-unpacked
+    main=$(unzip -p "$1" META-INF/MANIFEST.MF | tr -d '\r' | sed -n 's/^Main-Class: //p') || return 0
+    [[ $main =~ ^org\.springframework\.boot\.loader(\.launch)?\.JarLauncher$ ]] || return 0
+    # Only `java -jar` reads these.
+    ! unzip -p "$1" META-INF/MANIFEST.MF | grep -cE '^(Add-|Launcher-Agent|Enable-Native)' >/dev/null || return 0
+    unzip -qo "$1" -d "$folder" || fail "$1 cannot be unpacked; write prune = false under [build] in pontoon.toml"
+    rm -f "$1" "$1.original"
+    [ ! -d "$folder/BOOT-INF/lib" ] || ship_as_layer "$folder/BOOT-INF/lib"
+    command="java \$JAVA_OPTS -cp \"$folder\" $main"
 }
 
 write_start() { # SCRIPT
@@ -105,9 +100,9 @@ write_start() { # SCRIPT
     local command folder
     # Each module of an app has such a folder.
     if [ -f pom.xml ]; then
-        mapfile -t folders < <(find . -name target -type d -prune)
+        mapfile -t folders < <(find . -name node_modules -prune -o -name target -type d -prune -print)
     elif [ -f gradlew ]; then
-        mapfile -t folders < <(find . -name build -type d -prune)
+        mapfile -t folders < <(find . -name node_modules -prune -o -name build -type d -prune -print)
     fi
     mapfile -t programs < <(for folder in "${folders[@]}"; do program_in "$folder"; done)
     case ${#programs[@]} in
@@ -121,7 +116,12 @@ write_start() { # SCRIPT
     case $program in
         *.[jw]ar)
             command="java \$JAVA_OPTS -jar \"$program\""
-            if ! has_main "$program"; then
+            if [[ $program = */quarkus-run.jar ]]; then
+                ship_as_layer "${program%/*}/lib"
+            elif has_main "$program"; then
+                [ -z "${PONTOON_UNPACK-}" ] || unpack_spring_boot "$program"
+            else
+                [[ $version != 1.* ]] || fail "Tomcat needs Java 11 or later; ask for that in system.properties"
                 for_tomcat "$program"
                 command="/pontoon/serve-war \"$program\""
             fi
@@ -143,19 +143,20 @@ SCRIPT
 }
 
 unset JAVA_TOOL_OPTIONS
+version=$(java -version 2>&1 | sed -n 's/.* version "\([^"]*\)".*/\1/p')
+use_toolchain Java "$version" /opt/jdk
 MAVEN_USER_HOME=$(cache_folder maven)
 GRADLE_USER_HOME=$(cache_folder gradle)
 options=$(java_options) || fail "Java cannot read the certificates in $SSL_CERT_FILE; its message is above"
 export MAVEN_USER_HOME GRADLE_USER_HOME JAVA_TOOL_OPTIONS="${options//$'\n'/ }"
-step "Java app, $(java --version 2>/dev/null | sed -n 1p)"
 run_hook pre_compile
-if run_command; then
-    :
-elif [ -f pom.xml ]; then
-    maven
-elif [ -f gradlew ] || compgen -G '*.gradle*' >/dev/null; then
-    gradle
-fi
+build_front_end
+keep_previous_assets
+configure_maven
+configure_gradle
+# People save them with the line ends of Windows.
+find . -maxdepth 1 -type f \( -name mvnw -o -name gradlew \) -exec sed -i 's/\r$//' {} +
+run_command || run_planned "${PONTOON_COMPILE-}"
 run_hook post_compile
 [ -z "${PONTOON_START:-}" ] || write_start "$PONTOON_START"
-step "Build done"
+finish

@@ -19,7 +19,7 @@ XML
 }
 
 test_java() {
-    local -x PONTOON_START=bin/web
+    local -x PONTOON_START=bin/web PONTOON_COMPILE='mvn --batch-mode -DskipTests --settings settings.xml package'
     local runtime offline
     runtime_with java-21 libmaven-{compiler,jar,resources,war}-plugin-java libsurefire-java
     offline=$runtime
@@ -39,7 +39,7 @@ test_java() {
     cp "$tree/target/java-hello-1.0.jar" "$work/hello.jar"
     source_with README 'Comes built.'
     cp "$work/hello.jar" "$source"
-    build java-21 "$source"
+    PONTOON_COMPILE= build java-21 "$source"
     serve java-21 bin/web
     expect_status /up 200
     pass "java: a JAR that comes built"
@@ -55,9 +55,15 @@ test_java() {
     stops_well 143
     pass "java: a WAR for an old Tomcat"
 
+    source_with Draw.java 'class Draw { public static void main(String[] none) {
+        new java.awt.image.BufferedImage(99, 20, 1).createGraphics().drawString("tea", 1, 15); System.out.print("drawn"); } }'
+    PONTOON_START= PONTOON_COMPILE='javac Draw.java' build java-21 "$source"
+    [[ $(in_servo java-21 'java Draw') = *drawn ]] || fail "$(in_servo java-21 'java Draw')"
+    pass "java: draws text"
+
     # Stands in for Gradle, whose own wrapper downloads it.
     source_with build.gradle '' gradlew $'echo "$*" >arguments\r\nmkdir -p build/install/shop/bin\r\necho "echo \\$JAVA_OPTS" >build/install/shop/bin/shop\r\nchmod +x build/install/shop/bin/shop\r'
-    build java-21 "$source"
+    PONTOON_COMPILE='sh ./gradlew --no-daemon build -x check' build java-21 "$source"
     [[ $(cat "$tree/arguments") == *' build -x check' ]] || fail "wrong arguments: $(cat "$tree/arguments")"
     [[ $(in_servo java-21 bin/web) == *-Dserver.port=8080* ]] || fail "the program is not told its port: $(in_servo java-21 bin/web)"
     pass "java: a Gradle wrapper, and the program that it installs"
@@ -65,7 +71,7 @@ test_java() {
     source_with settings.xml "$(settings)" src/main/java/Shop.java 'class Shop { void open() { nothing(); } }' \
         pom.xml '<project><modelVersion>4.0.0</modelVersion><groupId>com.example</groupId><artifactId>shop</artifactId>
             <version>1</version></project>'
-    build_fails "$offline" "$source" 'Maven could not build the app'
+    build_fails "$offline" "$source" "package' failed"
     output_has 'cannot find symbol'
     sed -i 's/nothing();//' "$source/src/main/java/Shop.java"
     build_fails "$offline" "$source" 'there is nothing to start'

@@ -1,9 +1,13 @@
 # shellcheck shell=bash
 # Node projects. Sourced by images/test.sh.
 
+export PONTOON_PACKAGES=. PONTOON_MANAGER=npm PONTOON_SHIPPED=production PONTOON_CACHES=.next/cache
+readonly npm_install='npm install --no-save --include=dev'
+
 test_node() {
     build node-24 "$examples/node-hello"
     output_has 'no packages to install'
+    grep -q '^Node.js 24\.[0-9.]* from ' "$work/release/toolchains" || fail "the exact version is not recorded"
     serve node-24 'node server.js'
     expect_status /up 200
     expect_status /nothing 404
@@ -12,29 +16,19 @@ test_node() {
     serve node-24 'npm start'
     expect_status /up 200
     pass "node: node-hello builds, serves and stops; npm start works"
+    PONTOON_NODE_AT_LEAST=24.999.0 build_fails node-24 "$examples/node-hello" 'the app needs Node.js 24.999.0 or later'
 
-    # No registry is needed for a package that comes with the source.
-    source_with package.json '{"dependencies": {"greet": "file:greet"}, "scripts": {"build": "node make.js"}}' \
+    local -x PONTOON_INSTALL=$npm_install PONTOON_BUNDLE='npm run build'
+    source_with package.json $'\xEF\xBB\xBF{"workspaces": ["greet"], "scripts": {"build": "node make.js"}}' \
         greet/package.json '{"name": "greet", "version": "1.0.0"}' greet/index.js 'module.exports = "good day"' \
         make.js 'require("fs").writeFileSync("made", require("greet"))'
     build node-24 "$source"
-    output_has 'Installing packages with npm install'
-    output_has 'Running npm run build'
-    [ "$(cat "$tree/made")" = 'good day' ] || fail "the build script did not run: $output"
-    pass "node: dependencies and the build script"
-
-    # As npm and Heroku take it: a byte-order mark, workspaces, and heroku-postbuild in place of build.
-    source_with package.json $'\xEF\xBB\xBF{"workspaces": ["greet"], "scripts": {"build": "exit 1", "heroku-postbuild": "node make.js"}}' \
-        greet/package.json '{"name": "greet", "version": "1.0.0"}' greet/index.js 'module.exports = "good day"' \
-        make.js 'require("fs").writeFileSync("made", require("greet"))'
-    build node-24 "$source"
-    output_has 'Running npm run heroku-postbuild'
-    [ "$(cat "$tree/made")" = 'good day' ] || fail "heroku-postbuild did not run: $output"
+    [ "$(cat "$tree/made") $(in_servo node-24 'node -p "require(\"greet\")"')" = 'good day good day' ] || fail "$output"
     printf '\xFF\xFE' >"$source/package.json"
     printf '{"scripts": {"build": "echo from PowerShell"}}' | iconv -t UTF-16LE >>"$source/package.json"
     build node-24 "$source"
     output_has '       from PowerShell'
-    pass "node: workspaces, heroku-postbuild, and package.json as Windows saves it"
+    pass "node: workspaces, and package.json as Windows saves it"
 
     source_with package.json '{"scripts": {"build": "node cups.js"}}' cups.js 'console.log(require("./build/Release/tea"))' \
         binding.gyp '{"targets": [{"target_name": "tea", "sources": ["tea.c"]}]}' \
@@ -45,84 +39,80 @@ test_node() {
     pass "node: C++ is compiled without a download"
 
     source_with package.json '{"scripts": {"build": "echo broken; exit 3"}}'
-    build_fails node-24 "$source" 'the build script of package.json failed'
-    source_with package.json '{"dependencies": '
-    build_fails node-24 "$source" 'package.json is not valid JSON'
-    source_with package.json '{"packageManager": "vlt@1.0.0"}'
-    build_fails node-24 "$source" 'there are npm, yarn, pnpm and bun'
+    build_fails node-24 "$source" "'npm run build' failed"
 }
 
-# An npm registry that has every package, among them stand-ins for package managers: they say what they were asked for.
-start_registry() {
-    source_with program.js '#!/usr/bin/env node
-        const { name, version } = require("./package.json"), [command, script] = process.argv.slice(2);
-        if (command === "--version") console.log(version);
-        else if (command === "run") require("child_process").execSync(require("/app/package.json").scripts[script], { stdio: "inherit" });
-        else console.log(name, version.split(".")[0], "does:", ...process.argv.slice(2));' \
-        registry.js 'const { execSync } = require("child_process"), fs = require("fs");
-        const versions = ["1.22.22", "3.8.7", "4.9.0", "7.33.7", "8.15.9", "10.34.9"];
-        require("http").createServer((request, response) => {
-            const [name, version] = decodeURIComponent(request.url.slice(1)).split("/-/");
-            const program = name.replace("@yarnpkg/cli-dist", "yarn");
-            const described = (version) => ({ name, version, bin: { [program]: "program.js" } });
-            if (version) {
-                fs.mkdirSync("/tmp/package", { recursive: true });
-                fs.writeFileSync("/tmp/package/package.json", JSON.stringify(described(version)));
-                fs.copyFileSync("/app/program.js", "/tmp/package/program.js");
-                return response.end(execSync("tar -cz -C /tmp package"));
-            }
-            const dist = (version) => ({ tarball: `http://${request.headers.host}/${name}/-/${version}` });
-            const all = versions.map((version) => [version, { ...described(version), dist: dist(version) }]);
-            response.end(JSON.stringify({ name, "dist-tags": { latest: "10.34.9" }, versions: Object.fromEntries(all) }));
-        }).listen(process.env.PORT);'
-    tree=$work/registry
-    cp -R "$source" "$tree"
-    serve node-24 'node registry.js'
-    registry=http://$("$docker" inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$container"):8080/
+# Of debug, which needs ms, and of the development package which, which needs isexe.
+shipped() { find "$tree/node_modules" -name .manager -prune -o -name package.json -printf '%h\n' | xargs -n1 basename | sort | xargs; }
+
+source_with_packages() {
+    source_with package.json '{"dependencies": {"debug": "4.4.1"}, "devDependencies": {"which": "2.0.2", "ms": "2.1.3"},
+        "scripts": {"build": "node-which node", "start": "node -r debug -p 6*7"}}' "$@"
 }
 
-test_packages() {
-    local registry name
-    start_registry
-    source_with .npmrc "registry=$registry" package.json '{"dependencies": {"greet": "1"}, "devDependencies": {"watch": "4"}}'
-    build node-24 "$source"
-    output_has 'Installing packages with npm install'
-    [ "$(names_in "$tree/node_modules")" = $'.bin\n.package-lock.json\ngreet' ] || fail "packages: $(names_in "$tree/node_modules")"
-    build node-24 "$source"
-    output_has 'restored from the build cache'
-    [ "$(names_in "$tree/node_modules")" = $'.bin\n.package-lock.json\ngreet' ] || fail "packages: $(names_in "$tree/node_modules")"
-    printf '{"dependencies": {"greet": "1"}, "devDependencies": {"watch": "4"}, "scripts": {"start": "npm run dev", "dev": "watch x.js",
-        "heroku-prebuild": "echo first", "postinstall": "echo second", "prepare": "watch third"}}' >"$source/package.json"
-    for name in cold warm; do
-        build node-24 "$source"
-        [ "$(grep -xE ' {7}(first|second|watch 4 does: third)' <<<"$output" | xargs)" = 'first second watch 4 does: third' ] ||
-            fail "$name: $output"
-        [ -e "$tree/node_modules/.bin/watch" ] || fail "the start command's program is missing: $output"
+test_reuse() {
+    local -x PONTOON_INSTALL=$npm_install PONTOON_REUSE=1
+    local first
+    source_with_packages gone.js ''
+    PONTOON_BUNDLE='mkdir -p .next/cache && touch .next/cache/warm .next/stale node_modules/ms/added' build node-24 "$source"
+    [ -e "$tree/node_modules/ms/added" ] && [ ! -e "$tree/.next/cache" ] || fail "what was built must ship, without caches"
+    first=$(layers)
+    source_with_packages node_modules/debug/package.json "another machine's"
+    PONTOON_BUNDLE='test -e .next/cache/warm' build node-24 "$source"
+    output_has 'Packages unchanged'
+    [ "$(layers)" = "$first" ] || fail "the packages were packed again"
+    [ -z "$(find "$tree" -name gone.js -o -name stale -o -name added)" ] || fail "files of the earlier build ship"
+    pass "node: packages and caches stay for the next build, and nothing else"
+
+    for _ in reused installed; do
+        PONTOON_RUNS=node-which PONTOON_BUNDLE='echo //patched >>node_modules/ms/index.js' build node-24 "$source"
+        [ "$(grep -c patched "$tree/node_modules/ms/index.js")" = 1 ] || fail "the patch should be there once: $output"
     done
-    pass "node: packages are cached and pruned, unless a start command needs them; npm's and Heroku's scripts run in every build"
+    [ "$(shipped)" = 'debug isexe ms which' ] || fail "the start command's program is missing: $(shipped)"
+    pass "node: a package that the build has changed ships so, and is not reused"
 
-    # Lock file, its content, package.json, and what the package manager is asked for.
-    while IFS='|' read -r lock content package words; do
-        source_with .npmrc "registry=$registry" "$lock" "$(printf %b "$content")" \
-            package.json "{\"dependencies\": {\"greet\": \"1\"}, \"scripts\": {\"build\": \"echo built\"}$package}"
-        build node-24 "$source"
-        output_has "$words"
-        output_has '       built'
+    source_with_packages .next 'a file where a cache was'
+    GREETING='good day to all' PONTOON_VARIABLES='GREETING SSL_CERT_FILE' PONTOON_BUNDLE='echo "$GREETING" >made.js' build node-24 "$source"
+    [ "$(cat "$work/release/variables")" = GREETING ] || fail "built in: $(cat "$work/release/variables")"
+    pass "node: what an earlier build has left fails none, and variables in built files are reported"
+}
+
+test_managers() {
+    local -x PONTOON_MANAGER PONTOON_MANAGER_PACKAGE PONTOON_INSTALL PONTOON_REUSE=1
+    local registry lock
+    # Yarn has a registry of its own, which not every network reaches.
+    registry=$(in_servo node-24 'HOME=/tmp npm config get registry')
+    while read -r PONTOON_MANAGER PONTOON_MANAGER_PACKAGE lock PONTOON_INSTALL; do
+        source_with_packages .yarnrc "registry \"$registry\"" .yarnrc.yml "npmRegistryServer: $registry"
+        for _ in unlocked locked reused; do
+            PONTOON_BUNDLE="$PONTOON_MANAGER run build" build node-24 "$source"
+            cp "$tree/$lock" "$source"
+        done
+        output_has 'Packages unchanged'
+        [ "$(shipped)" = 'debug ms' ] || fail "$PONTOON_MANAGER_PACKAGE ships $(shipped)"
+        in_servo node-24 "$PONTOON_MANAGER run start" | grep -cx 42 >/dev/null || fail "$(in_servo node-24 "$PONTOON_MANAGER run start")"
+        pass "node: $PONTOON_MANAGER_PACKAGE installs once, and starts the app without development packages"
     done <<'CASES'
-yarn.lock|# yarn lockfile v1\n\ngreet@1:\n  version "1.22.22"||yarn 1 does: install --non-interactive --production=false --frozen-lockfile
-yarn.lock|__metadata:\n  version: 8\n||yarnpkg/cli-dist 4 does: install --immutable
-yarn.lock|__metadata:\n  version: 8\n|, "packageManager": "yarn@3.8.7+sha224.953c"|yarnpkg/cli-dist 3 does: install --immutable
-pnpm-lock.yaml|lockfileVersion: '9.0'||pnpm 10 does: install --no-prod --frozen-lockfile --dangerously-allow-all-builds
-pnpm-lock.yaml|lockfileVersion: '6.0'||pnpm 8 does: install --no-prod --frozen-lockfile
-README|none|, "devEngines": {"packageManager": {"name": "pnpm", "version": "^8.0.0"}}|pnpm 8 does: install --no-prod
-bun.lock|{}||bun 1 does: install --frozen-lockfile
+yarn yarn@1 yarn.lock yarn install --non-interactive --production=false
+yarn @yarnpkg/cli-dist@4 yarn.lock yarn install
+pnpm pnpm@10 pnpm-lock.yaml pnpm install --no-prod
+pnpm pnpm@12 pnpm-lock.yaml pnpm install --no-prod
+bun bun@1 bun.lock bun install
 CASES
-    "$docker" run --rm "${confined[@]}" -v "$tree:/app" pontoon/run-node-24:1 /bin/sh -c 'bun --version' >/dev/null ||
-        fail "start commands cannot call the package manager"
-    pass "node: yarn, pnpm and bun, in the version of package.json or of the lock file"
+}
+
+test_previous_assets() {
+    local hash
+    source_with package.json '{}'
+    for hash in 1111aaaa 2222bbbb 3333cccc; do
+        PONTOON_BUNDLE="mkdir -p dist/{assets,migrations} && touch dist/{assets,migrations}/a-$hash.js" build node-24 "$source"
+    done
+    [ "$(cd "$tree/dist" && echo */*)" = 'assets/a-2222bbbb.js assets/a-3333cccc.js migrations/a-3333cccc.js' ] || fail "$(find "$tree")"
+    pass "node: the assets of one earlier release stay, and none of its server's code"
 }
 
 test_pages() {
+    local -x PONTOON_BUNDLE='npm run build'
     local make='const fs = require("fs"); fs.mkdirSync("out/web/a", { recursive: true });
         fs.writeFileSync("out/web/index.html", "tea"); fs.writeFileSync("out/web/a/index.html", "a")'
     source_with package.json '{"scripts": {"build": "node make.js"}}' make.js "$make" old/index.html old
@@ -133,14 +123,16 @@ test_pages() {
     PONTOON_SITE=dist build_fails node-24 "$source" \
         'the build made no folder dist, which is [static] root in pontoon.toml; it wrote index.html in out/web'
     source_with package.json '{}' index.html top
-    PONTOON_SITE=. PONTOON_BUILD='echo x >style.css' build node-24 "$source"
+    PONTOON_SITE=. PONTOON_BUNDLE='echo x >style.css' build node-24 "$source"
     [ "$(names_in "$tree")" = $'index.html\npackage.json\nstyle.css' ] || fail "the source's own page should stay: $(names_in "$tree")"
     source_with package.json '{}'
-    PONTOON_SITE=. build_fails node-24 "$source" 'the build wrote no index.html'
+    PONTOON_SITE=. PONTOON_BUNDLE= build_fails node-24 "$source" 'the build wrote no index.html'
     pass "node: of a project that makes files, only these stay"
 }
 
 test_node
-test_packages
+test_reuse
+test_managers
+test_previous_assets
 test_pages
 test_own_steps_of node-24 'npm install' package.json '{"scripts": {"build": "exit 1"}}'

@@ -20,7 +20,7 @@ install_packages() {
     fail "composer could not install the packages; its message is above"
 }
 
-step "PHP app, PHP $(php -r 'echo PHP_VERSION;')"
+use_toolchain PHP "$(php -r 'echo PHP_VERSION;')" /usr
 run_hook pre_compile
 # Folders that Laravel writes to, and git leaves out if they are empty.
 [ ! -f artisan ] || mkdir -p bootstrap/cache storage/logs storage/framework/{cache/data,sessions,views}
@@ -50,6 +50,8 @@ if grep -qs vendor/bin/heroku-php- Procfile; then
     ln -sf /pontoon/serve-php vendor/bin/heroku-php-apache2
     ln -sf /pontoon/serve-php vendor/bin/heroku-php-nginx
 fi
-if [ -f package.json ]; then /pontoon/build-assets; else run_command || true; fi
+build_front_end
+run_command || true
 run_hook post_compile
-step "Build done"
+keep_previous_assets
+finish

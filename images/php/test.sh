@@ -51,7 +51,8 @@ test_php_top_folder() {
 
 test_php_build() {
     source_with index.php '<?php' package.json '{"scripts": {"build": "node make.js"}}' make.js 'require("fs").writeFileSync("made", "1")'
-    build php-8.4 "$source"
+    runtime_with php-8.4 +node-24
+    PONTOON_NODE=24 PONTOON_PACKAGES=. PONTOON_BUNDLE='npm run build' build "$runtime" "$source"
     output_has 'no composer.json'
     [ -e "$tree/made" ] || fail "package.json's build script did not run: $output"
     pass "php: files for browsers are made with Node.js"

@@ -129,12 +129,13 @@ test_own_steps() {
     source_with requirements.txt packaging bin/pre_compile 'echo pre >order' \
         bin/post_compile $'#!/bin/sh\npython -c "import packaging, idna" && echo post >>order' \
         package.json '{"scripts": {"build": "node -p process.version >node; echo assets >>order"}}'
-    PONTOON_HOOKS=1 PONTOON_NODE=22 PONTOON_ASSETS=1 \
-        PONTOON_COMMAND='pip install -qr requirements.txt && python -m pip install -q idna && npm run build' build python-3.13 "$source"
+    runtime_with python-3.13 +node-22
+    PONTOON_HOOKS=1 PONTOON_NODE=22 PONTOON_PACKAGES=. \
+        PONTOON_COMMAND='pip install -qr requirements.txt && python -m pip install -q idna && npm run build' build "$runtime" "$source"
     [ "$(paste -s "$tree/order")" = $'pre\tassets\tpost' ] && grep -q '^v22' "$tree/node" || fail "$(cat "$tree/order") $output"
-    PONTOON_NODE=22 PONTOON_ASSETS=1 build python-3.13 "$source"
-    [ "$(cat "$tree/order")" = assets ] && [[ $output != *'Getting Node'* ]] || fail "$(cat "$tree/order") $output"
-    pass "python: hooks, a command with pip, and assets with a cached Node.js"
+    PONTOON_NODE=22 PONTOON_PACKAGES=. PONTOON_BUNDLE='npm run build' build "$runtime" "$source"
+    [ "$(cat "$tree/order")" = assets ] || fail "$(cat "$tree/order") $output"
+    pass "python: hooks, a command with pip, and a front end"
     PONTOON_COMMAND='false | cat; echo more' build_fails python-3.13 "$source" 'the build command failed'
 
     source_with pyproject.toml $'[project]\nname = "tea"\nversion = "1"\ndependencies = ["six"]' uv.lock $'version = 1\nrequires-python = ">=3.11"'

@@ -54,16 +54,16 @@ make_assets() {
         head -n 5 "$log" | indent
     fi
     if [[ $tasks = *'rake assets:precompile'* ]]; then
+        prepare_front_end
         step "Running rake assets:precompile"
         bundle exec rake assets:precompile 2>&1 | indent || fail "rake assets:precompile failed; its output is above"
-        rm -rf node_modules
-    elif [ -f package.json ]; then
-        /pontoon/build-assets
+    else
+        build_front_end
     fi
 }
 
 ruby=$(ruby -e 'print RUBY_VERSION')
-step "Ruby app, Ruby $ruby"
+use_toolchain Ruby "$ruby" "$(ruby -e 'print RbConfig::CONFIG["prefix"]')"
 run_hook pre_compile
 [ -f Gemfile ] || fail "there is no Gemfile"
 install_gems
@@ -81,11 +81,11 @@ else
     [ ! -f config/application.rb ] || mkdir -p log tmp/pids
     if [ -z "${PONTOON_COMMAND-}" ]; then
         make_assets
-    elif [ -f package.json ]; then
-        /pontoon/build-assets
     else
+        build_front_end
         run_command
     fi
     run_hook post_compile
 fi
-step "Build done"
+keep_previous_assets
+finish

@@ -19,14 +19,16 @@ compile() { # JOBS
     cargo build "${options[@]}" 2>&1 | tee "$HOME/log" | indent
 }
 
-step "Rust app, $(rustc --version)"
+use_toolchain Rust "$(rustc --version | cut -d' ' -f2)" /opt/rust
 [ -f Cargo.lock ] || note "there is no Cargo.lock: using the newest versions that Cargo.toml allows"
 # Programs of earlier builds. Cargo puts those back that still belong to the app.
 mkdir -p "$CARGO_TARGET_DIR/release"
 programs -delete
 # Cargo compiles again what is newer than its last result, and a source may have older dates.
-find . -type f -exec touch {} +
+find . -name node_modules -prune -o -type f -exec touch {} +
 run_hook pre_compile
+build_front_end
+keep_previous_assets
 # Where a command expects what Cargo has built.
 rm -rf target
 ln -s "$CARGO_TARGET_DIR" target
@@ -46,4 +48,4 @@ rm -rf target
 mkdir target
 ln -s ../bin target/release
 run_hook post_compile
-step "Build done"
+finish

@@ -7,4 +7,5 @@ set -euo pipefail
 run_hook pre_compile
 run_command || step "Static site, $(find . -type f | wc -l) files, nothing to build"
 run_hook post_compile
-step "Build done"
+keep_previous_assets of-source
+finish

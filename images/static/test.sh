@@ -48,7 +48,7 @@ test_static() {
 test_built_pages() {
     local name
     source_with index.html app about.html about docs/index.html docs "assets/big.css" "$(printf '%2000s' '')"
-    for name in main.8f3a2b1c.js main.8f3a2b1c.chunk.css index-DiwR4Tda.js photo-20240131.jpg photo-portrait.jpg; do
+    for name in main.8f3a2b1c.js main.8f3a2b1c.chunk.css index-DiwR4Tda.js index-nePzbMQE.js top-NavLinks.js photo-20240131.jpg photo-portrait.jpg; do
         printf x >"$source/assets/$name"
     done
     build static "$source"
@@ -59,10 +59,10 @@ test_built_pages() {
     expect_status /assets/missing.js 404
     [ "$(curl -s -H 'Accept: text/html,*/*' "$base/users/j.doe")" = app ] || fail "a page's path may have a dot"
     expect_status /.env 404
-    for name in main.8f3a2b1c.js main.8f3a2b1c.chunk.css index-DiwR4Tda.js; do
+    for name in main.8f3a2b1c.js main.8f3a2b1c.chunk.css index-DiwR4Tda.js index-nePzbMQE.js; do
         expect_header Cache-Control 'public, max-age=31536000, immutable' "$base/assets/$name"
     done
-    for name in '' users/5 assets/big.css assets/photo-20240131.jpg assets/photo-portrait.jpg; do
+    for name in '' users/5 assets/big.css assets/top-NavLinks.js assets/photo-20240131.jpg assets/photo-portrait.jpg; do
         expect_header Cache-Control no-cache "$base/$name"
     done
     expect_header Content-Encoding gzip -H 'Accept-Encoding: gzip' -H 'Via: 1.1 balancer' "$base/assets/big.css"

@@ -47,7 +47,15 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "pontoon-agent",
-        &["pontoon-enrol", "pontoon-kit", "pontoon-model", "pontoon-proto", "pontoon-relay", "pontoon-terminal"],
+        &[
+            "pontoon-enrol",
+            "pontoon-kit",
+            "pontoon-model",
+            "pontoon-proto",
+            "pontoon-relay",
+            "pontoon-source",
+            "pontoon-terminal",
+        ],
     ),
     ("pontoon-init", &["pontoon-terminal"]),
     ("base2histogram", &[]),

@@ -173,8 +173,9 @@ impl Builds {
             output: output.clone(),
             cancel: cancel.clone(),
             tag: Arc::default(),
+            report: Arc::default(),
         };
-        let tag = Arc::clone(&job.tag);
+        let (tag, report, wants_report) = (Arc::clone(&job.tag), Arc::clone(&job.report), job.spec.wants_report);
         self.runtime.build(job).await.map_err(|error| error.to_string())?;
         let at = Some(Timestamp(pontoon_kit::clock::unix_millis()));
         // Only fails if nothing reads the log.
@@ -182,6 +183,9 @@ impl Builds {
             .send(LogLine { at, stderr: false, text: "-----> Storing what is new on the controllers".into() })
             .await;
         let mut facts = BuildFacts::default();
+        if wants_report {
+            facts.report = report.get().cloned();
+        }
         for part in parts_in(folder.path()).map_err(|error| error.to_string())? {
             facts.parts.push(self.store(part, &cancel).await?.0);
         }

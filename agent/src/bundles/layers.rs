@@ -59,11 +59,11 @@ fn packer(to: &Path) -> Result<Packer, ArchiveError> {
     Ok(builder)
 }
 
-/// Splits Docker's archive of a folder named `top`, which belongs at `within` in the app, into files in `to`. `None` if a hard link
+/// Splits the archive of a folder, perhaps named `top`, which belongs at `within` in the app, into files in `to`. `None` if a hard link
 /// would lead from one layer to another, which Docker cannot load.
 pub(crate) fn split(
     from: impl Read,
-    top: &str,
+    top: Option<&str>,
     within: &str,
     folders: &[&'static str],
     to: &Path,
@@ -79,13 +79,13 @@ pub(crate) fn split(
         (packer(to)?, BTreeMap::new(), Vec::new(), Budget::new(LIMITS));
     for entry in Archive::new(from).entries()? {
         let mut entry = entry?;
-        let is_top = !within.is_empty() && entry.path()? == Path::new(top);
-        let inner = archive::inner_name(&entry.path()?, Some(top))?.map(|name| Path::new(within).join(name));
+        let is_top = !within.is_empty() && Some(&*entry.path()?) == top.map(Path::new);
+        let inner = archive::inner_name(&entry.path()?, top)?.map(|name| Path::new(within).join(name));
         let Some(name) = inner.or(is_top.then(|| PathBuf::from(within))) else { continue };
         budget.spend(entry.size())?;
         let (path, date, layer) =
             (Path::new(APP_FOLDER).join(&name), entry.header().mtime().unwrap_or(0), layer_of(&name));
-        let original = archive::hard_link(&entry, Some(top))?.map(|target| Path::new(within).join(target));
+        let original = archive::hard_link(&entry, top)?.map(|target| Path::new(within).join(target));
         if original.as_ref().is_some_and(|target| layer_of(target) != layer) {
             return Ok(None);
         }
@@ -112,13 +112,27 @@ pub(crate) fn split(
         let date = if name.extension().is_some_and(|ending| ending == "py") && folder == ".venv" { date } else { DATE };
         archive::append(packer, &mut entry, &path, original, APP_ID, date)?;
     }
-    let keep = |packer: Packer| {
-        let (file, digest, size) = packer.into_inner()?.finish()?.finish()?;
-        file.persist(to.join(digest.to_string()))?.sync_all()?;
-        Ok(BlobRef { digest, size: MemoryBytes(size) })
-    };
-    let layers = packers.into_values().map(keep).collect::<io::Result<_>>()?;
+    let layers = packers.into_values().map(|packer| keep(packer, to)).collect::<io::Result<_>>()?;
     Ok(Some(Split { layers, cached, rest: rest.into_inner()?.finish()?.finish()?.0 }))
+}
+
+/// Makes one layer of an archive whose paths begin in the app's folder.
+pub(crate) fn pack(from: impl Read, to: &Path) -> Result<BlobRef, ArchiveError> {
+    let (mut layer, mut budget) = (packer(to)?, Budget::new(LIMITS));
+    for entry in Archive::new(from).entries()? {
+        let mut entry = entry?;
+        let Some(name) = archive::inner_name(&entry.path()?, None)? else { continue };
+        budget.spend(entry.size())?;
+        let original = archive::hard_link(&entry, None)?.map(|target| Path::new(APP_FOLDER).join(target));
+        archive::append(&mut layer, &mut entry, &Path::new(APP_FOLDER).join(name), original, APP_ID, DATE)?;
+    }
+    Ok(keep(layer, to)?)
+}
+
+fn keep(packer: Packer, to: &Path) -> io::Result<BlobRef> {
+    let (file, digest, size) = packer.into_inner()?.finish()?.finish()?;
+    file.persist(to.join(digest.to_string()))?.sync_all()?;
+    Ok(BlobRef { digest, size: MemoryBytes(size) })
 }
 
 impl Split {
@@ -174,7 +188,11 @@ mod tests {
                 ("app/node_modules/a.js", Regular, package),
                 ("app/node_modules/b.js", Link, "app/node_modules/a.js"),
             ];
-            split(&built(date, &files)[..], "app", "", FOLDERS, to).unwrap().unwrap().write_bundle(&bundle).unwrap();
+            split(&built(date, &files)[..], Some("app"), "", FOLDERS, to)
+                .unwrap()
+                .unwrap()
+                .write_bundle(&bundle)
+                .unwrap();
             of(&bundle).unwrap()
         };
         let (other, first) = (build(1, "one", "v0"), build(1, "one", "v1"));
@@ -190,7 +208,7 @@ mod tests {
     fn a_folder_in_the_cache_gives_the_layer_that_it_would_in_the_app() {
         let folder = tempfile::tempdir().unwrap();
         let split =
-            |top, within, files: &[_]| split(&built(7, files)[..], top, within, FOLDERS, folder.path()).unwrap();
+            |top, within, files: &[_]| split(&built(7, files)[..], Some(top), within, FOLDERS, folder.path()).unwrap();
         let linked = split("app", "", &[("app/.venv", Symlink, "/cache/k")]).unwrap();
         assert_eq!((linked.layers, linked.cached), (Vec::new(), vec![(".venv", "/cache/k".to_owned())]));
         let cached = split("k", ".venv", &[("k/", Directory, ""), ("k/a.py", Regular, "a")]).unwrap();

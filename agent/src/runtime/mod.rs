@@ -124,6 +124,8 @@ pub struct BuildJob {
     pub cancel: CancellationToken,
     /// Set by a build whose image comes from a registry.
     pub(crate) tag: Arc<OnceLock<ImageTag>>,
+    /// Set by a build that runs a script of ours.
+    pub(crate) report: Arc<OnceLock<pontoon_model::BuildReport>>,
 }
 
 /// A command to run beside the processes of a servo, for a terminal session.

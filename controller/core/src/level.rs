@@ -179,3 +179,7 @@ pub const RULES: u32 = 7;
 /// From this level on steps have results, replaced volumes can be restored, and only one operation at a time replaces
 /// the same data (decision 0062).
 pub const STEP_RESULTS: u32 = 7;
+
+/// From this level on new apps get their framework's defaults, runtimes have any version, and releases record what they
+/// were built with (decisions 0063 and 0064).
+pub const BUILD_PLANS: u32 = 7;

@@ -9,7 +9,7 @@ use pontoon_model::*;
 use crate::accounts::name;
 use crate::common::{World, refused};
 
-fn world() -> World {
+pub(crate) fn world() -> World {
     let mut world = World::with_apps();
     world.host("a", "east", MemoryBytes::mib(4096));
     let facts = HostFacts { architecture: Some(name("amd64")), privileged: true, ..HostFacts::default() };
@@ -17,7 +17,7 @@ fn world() -> World {
     world
 }
 
-fn blob() -> BlobRef {
+pub(crate) fn blob() -> BlobRef {
     BlobRef { digest: Digest([7; 32]), size: MemoryBytes(1000) }
 }
 
@@ -30,7 +30,7 @@ fn with_volume(volume: &str, path: &str) -> ReleaseSettings {
     ReleaseSettings { volumes, in_place: Some(true), ..detected() }
 }
 
-fn queue(world: &mut World, settings: &ReleaseSettings, beside: Option<RunSideRelease>) -> Outcome {
+pub(crate) fn queue(world: &mut World, settings: &ReleaseSettings, beside: Option<RunSideRelease>) -> Outcome {
     let processes = [(ProcessName::web(), Process { command: "serve".into() })].into();
     let (language, health, settings) = (Language::Procfile, HealthCheck::default(), settings.clone().into());
     world.apply(BuildSource { app: name("shop"), source: blob(), language, processes, health, settings, beside })

@@ -1295,6 +1295,14 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "Release", &Release { settings: settings(), ..release.clone() });
     let with_overrides = ReleaseSettings { overrides: Some("{}".into()), ..settings() };
     row(&mut text, "Release of level 6", &Release { settings: with_overrides, ..release.clone() });
+    let planned = ReleaseSettings {
+        has_framework_defaults: true,
+        toolchains: vec!["Go 1.26.1".into()],
+        built_in: ["VITE_*".into()].into(),
+        database_variables: [DatabaseVariables::Jdbc, DatabaseVariables::Quarkus].into(),
+        ..settings()
+    };
+    row(&mut text, "Release with a plan", &Release { settings: planned, ..release.clone() });
     let image_tag = Some(pontoon_model::ImageTag { name: "ghost:5".into(), digest: Some("sha256:ab".into()) });
     let database_variables = [
         DatabaseVariables::Libpq,

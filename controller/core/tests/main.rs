@@ -4,6 +4,7 @@ mod accounts;
 mod archive;
 mod backups;
 mod base_images;
+mod built_in;
 mod certificates;
 mod common;
 mod data;

@@ -10,6 +10,7 @@ use pontoon_model::wire::{self, Wire};
 use pontoon_model::*;
 
 use crate::drills::{Isolate, IsolateReply};
+use crate::BuildReport;
 use crate::*;
 
 fn name<T: std::str::FromStr<Err = InvalidName>>(text: &str) -> T {
@@ -307,6 +308,9 @@ fn level_5(text: &mut String) {
         6,
     );
     message(text, "AgentDirective::Assignment with walls", &AgentDirective::Assignment(walled));
+    let planned =
+        assignment(self::servo(), BuildSpec { wants_report: true, previous: Some(blob()), ..build_spec() }, 7);
+    message(text, "AgentDirective::Assignment with a previous bundle", &AgentDirective::Assignment(planned));
     replicated_services(text);
 }
 

@@ -11,9 +11,10 @@ use pontoon_model::{
 use super::evidence::Evidence;
 use super::inspect::Inspection;
 use super::languages::{self, Rules};
+use super::plan::{self, Plan};
 use super::platforms::{self, Import};
 use super::schedule::Schedule;
-use super::{Note, SourceError, database, locks, own_image, pitfalls, procfile, ruby, steps, versions, web};
+use super::{Note, SourceError, database, java, locks, own_image, pitfalls, procfile, ruby, steps, versions, web};
 
 /// What was detected in a source.
 #[derive(Debug, Clone, PartialEq)]
@@ -39,6 +40,7 @@ pub struct Detected {
     pub database_variables: BTreeSet<DatabaseVariables>,
     /// The files that decided it, e.g. `requirements.txt, Procfile`.
     pub because: String,
+    pub plan: Plan,
 }
 
 /// What detection needs to know about the app's earlier releases.
@@ -54,6 +56,16 @@ pub struct History {
     pub app: Option<AppName>,
     /// The names of those that it has.
     pub variables: BTreeSet<String>,
+    /// Whether it keeps the behaviour of version 1.0, which had no defaults for frameworks and pruned less.
+    pub keeps_former_defaults: bool,
+    /// Whether agents of version 1.0 may have to build or run it.
+    pub is_below_level_7: bool,
+    /// That of its `web`, if somebody has scaled that.
+    pub memory: Option<MemoryBytes>,
+    /// What the largest host and its project's quota allow.
+    pub most_memory: Option<MemoryBytes>,
+    /// In Unix milliseconds. Without it, no end of life is named.
+    pub now: Option<u64>,
 }
 
 /// Detects runtime and commands. pontoon.toml, or the file of another platform, takes precedence over the Procfile, and that over other files.
@@ -92,24 +104,36 @@ struct Processes {
 fn with_manifest(
     files: &Inspection,
     history: &History,
-    manifest: Manifest,
+    mut manifest: Manifest,
     imported: Option<&str>,
     mut notes: Vec<Note>,
 ) -> Result<Detected, SourceError> {
     let last = history.runtime.as_ref();
     let procfile = files.procfile().map(procfile::parse).transpose()?.unwrap_or_default();
     let (rules, language_from) = languages::detect(files, &manifest, &procfile, last)?;
-    let wanted = (rules.version)(files);
-    let version = match manifest.build.runtime {
-        Some(Chosen::Version(known)) => known,
-        _ => versions::choose_locked(rules.language, wanted.as_ref(), &locks::of(rules.language, files), last)?,
-    };
+    let (version, wanted) = version(files, history, &manifest, rules, &mut notes)?;
     let builder = builder(files, &manifest, &version)?;
     if builder.name() == "dockerfile" {
         notes.extend(own_image::check_entrypoint(files, &manifest, &procfile, last.is_none())?);
     }
-    let Processes { commands, because: commands_from, is_site, build } =
+    let Processes { mut commands, because: commands_from, is_site, mut build } =
         processes(files, history, &manifest, (rules, &language_from), procfile)?;
+    let default_build = build.iter().find(|(name, _)| *name == "PONTOON_BUILD").map(|(_, command)| command.as_str());
+    let app = plan::App {
+        files,
+        manifest: &manifest,
+        history,
+        runtime: version,
+        commands: &commands,
+        is_site,
+        default_build,
+    };
+    let plan = Plan::new(&app, &mut notes)?;
+    commands.extend(plan.web().map(|command| (ProcessName::web(), command.to_owned())));
+    plan.defaults.iter().for_each(|defaults| defaults.add_to(&mut manifest));
+    if rules.language == "python" {
+        build.extend(plan.variables_of_level_6());
+    }
 
     let mut settings = manifest.settings();
     for (name, job) in &settings.jobs {
@@ -124,7 +148,7 @@ fn with_manifest(
     let build_script = (rules.language == "procfile" && manifest.build.command.is_none()).then_some("bin/build");
     check_line_ends(files, commands.values().map(String::as_str).chain(build_script).chain(steps.commands))?;
     notes.extend(steps.notes.into_iter().chain(platforms::unread::notes(files, rules.language, is_site)));
-    notes.extend(pitfalls::notes(files, &manifest, rules.language, &commands));
+    notes.extend(pitfalls::notes(files, &manifest, rules.language, &commands, &plan));
     notes.extend(pitfalls::first_deploy::notes(&pitfalls::first_deploy::NewApp {
         files,
         manifest: &manifest,
@@ -152,6 +176,7 @@ fn with_manifest(
         _ => Some("/app".to_owned()),
     };
     let storage = folder.zip(ruby::sqlite_folder(files)).map(|(folder, storage)| format!("{folder}/{storage}"));
+    let of_framework = plan.defaults.iter().flat_map(|defaults| defaults.database).cloned();
     Ok(Detected {
         data_folders: (manifest.container.image_volumes != Some(false)).then(|| storage.into_iter().collect()),
         dockerfile_volumes: if builder.name() == "dockerfile" {
@@ -159,7 +184,7 @@ fn with_manifest(
         } else {
             Vec::new()
         },
-        database_variables: database::variables(files, &manifest),
+        database_variables: database::variables(files, &manifest).into_iter().chain(of_framework).collect(),
         language,
         builder,
         processes: commands.into_iter().map(|(name, command)| (name, Process { command })).collect(),
@@ -168,11 +193,44 @@ fn with_manifest(
         because: Evidence::describe(because, imported),
         notes,
         manifest,
+        plan,
     })
 }
 
+/// With what the source asks for.
+fn version(
+    files: &Inspection,
+    history: &History,
+    manifest: &Manifest,
+    rules: &Rules,
+    notes: &mut Vec<Note>,
+) -> Result<(Known, Option<versions::Wanted>), SourceError> {
+    let (language, last, is_below_level_7) = (rules.language, history.runtime.as_ref(), history.is_below_level_7);
+    let wanted = match language {
+        // The go command fetches what go.mod asks for.
+        "go" if is_below_level_7 => None,
+        "java" if is_below_level_7 => java::compatible(files),
+        _ => (rules.version)(files),
+    };
+    let version = match manifest.build.runtime {
+        Some(Chosen::Version(known)) => known,
+        _ => versions::choose_locked(language, wanted.as_ref(), &locks::of(language, files), last, is_below_level_7)?,
+    };
+    if is_below_level_7 && (!version.is_in_level_6 || manifest.build.prune.is_some()) {
+        let what = if version.is_in_level_6 { "[build] prune".to_owned() } else { version.label() };
+        return Err(SourceError::Bad(format!(
+            "{what} needs feature level 7; upgrade all machines, and run `pontoon upgrade --finalize`"
+        )));
+    }
+    if language == "java" && manifest.build.runtime != Some(Chosen::Version(version)) {
+        notes.extend(java::other_version(files, version.version.major));
+    }
+    notes.extend(history.now.and_then(|now| versions::end_of_life(&version, now)));
+    Ok((version, wanted))
+}
+
 fn builder(files: &Inspection, manifest: &Manifest, version: &Known) -> Result<Runtime, SourceError> {
-    let is_image = Runtime::new(version.name, &[]).is_image();
+    let is_image = Runtime::new(&version.name(), &[]).is_image();
     if is_image && !manifest.build.packages.is_empty() {
         return Err(SourceError::Bad(
             "pontoon.toml: [build] packages cannot be added to a custom image; install them in its Dockerfile".into(),
@@ -180,7 +238,7 @@ fn builder(files: &Inspection, manifest: &Manifest, version: &Known) -> Result<R
     }
     let packages = if is_image { Vec::new() } else { packages(files, manifest, version)? };
     let refresh = manifest.build.refresh.as_deref().filter(|_| is_image || !packages.is_empty());
-    Ok(Runtime::new(version.name, &packages).refreshed(refresh))
+    Ok(Runtime::new(&version.name(), &packages).refreshed(refresh))
 }
 
 fn processes(
@@ -241,15 +299,25 @@ impl Detected {
     /// How much memory its build needs at least. It may use more if the host has it.
     pub fn build_memory(&self) -> MemoryBytes {
         MemoryBytes::mib(match self.builder.name().split('-').next() {
-            _ if self.settings.build_env.contains_key(Runtime::NODE) => 384,
             Some("static") if Runtime::has_own_steps(&self.settings.build_env) => 256,
             // Nothing to build.
             Some("static" | "image") => 32,
             Some("node" | "go") => 384,
-            Some("java" | "dockerfile") => 512,
+            Some("java" | "dotnet" | "dockerfile") => 512,
             Some("rust") => 768,
+            _ if self.plan.variables().contains_key(Runtime::NODE) => 384,
             _ => 256,
         })
+    }
+
+    /// The plan, for people.
+    pub fn plan_lines(&self) -> Vec<String> {
+        let mut lines = self.plan.lines();
+        if self.plan.defaults.is_some() {
+            let names = Vec::from_iter(self.database_variables.iter().map(DatabaseVariables::names));
+            lines.push(format!("an attached database is in: DATABASE_URL, {}", names.join(", ")));
+        }
+        lines
     }
 
     /// Whether the source is an archive of `docker save`.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use pontoon_api::builds::runtimes;
 use pontoon_api::manifest::Manifest;
 
 use super::SourceError;
@@ -14,12 +15,31 @@ use super::versions::Wanted;
 
 pub(super) const RULES: Rules = Rules { language: "go", manifests: &["go.mod", "go.work"], files: &[], version, web };
 
-/// The version, if it is not a Go 1: of those, the go command fetches the one that go.mod asks for.
+/// That of the `toolchain` line or the `go` line. Both name the least version, so one that is too old asks for nothing.
 fn version(files: &Inspection) -> Option<Wanted> {
-    RULES.manifests.iter().find_map(|file| {
-        let version = directive(files.text(file)?, "go")?;
-        (version.split('.').next() != Some("1")).then(|| Wanted::new(version, file))
-    })
+    let (file, text) = RULES.manifests.iter().rev().find_map(|file| Some((file, files.text(file)?)))?;
+    if let Some(other) = directive(text, "go").filter(|version| !version.starts_with("1.")) {
+        return Some(Wanted::new(other, file));
+    }
+    let toolchain = directive(text, "toolchain").and_then(|name| name.strip_prefix("go"));
+    let named = toolchain.into_iter().chain(directive(text, "go")).filter_map(|version| version.split("rc").next());
+    let newest = named.filter_map(|version| runtimes::with_version("go", version)).map(|known| known.version).max()?;
+    Some(Wanted::new(newest.to_string(), file))
+}
+
+/// What `go build` gets.
+pub(super) fn packages(files: &Inspection) -> Vec<String> {
+    if let Some(chosen) = chosen_for_heroku(files) {
+        return chosen.split_whitespace().map(str::to_owned).collect();
+    }
+    // Without a workspace, a folder with a go.mod of its own is no part of the app.
+    let is_other_module = |folder: &Path| files.has_file(&format!("{}/go.mod", folder.display()));
+    let is_own = |folder: &&str| files.has_file("go.work") || !Path::new(folder).ancestors().any(is_other_module);
+    folders(files).into_iter().filter(is_own).map(|folder| format!("./{folder}")).collect()
+}
+
+fn chosen_for_heroku(files: &Inspection) -> Option<&str> {
+    files.text("go.mod")?.lines().find_map(|line| line.strip_prefix("// +heroku install "))
 }
 
 fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
@@ -51,7 +71,7 @@ pub(super) fn embedded<'a>(path: &'a str, code: &'a str) -> impl Iterator<Item =
     })
 }
 
-/// The folders of the programs that `images/go/build.sh` compiles.
+/// The folders of the programs that are compiled.
 fn folders(files: &Inspection) -> BTreeSet<&str> {
     let programs = files.texts().filter(|(path, _)| path.ends_with(".go"));
     let all: BTreeSet<&str> =
@@ -60,10 +80,8 @@ fn folders(files: &Inspection) -> BTreeSet<&str> {
         let is_among = |folder: &&str| packages.split_whitespace().any(|package| covers(package, folder));
         all.iter().copied().filter(is_among).collect::<BTreeSet<_>>()
     };
-    // Heroku's way to choose them.
-    let install = |text: &str| text.lines().find_map(|line| line.strip_prefix("// +heroku install ").map(among));
-    if let Some(chosen) = files.text("go.mod").and_then(install) {
-        return chosen;
+    if let Some(chosen) = chosen_for_heroku(files) {
+        return among(chosen);
     }
     let usual = among(". ./cmd/...");
     if usual.is_empty() { all } else { usual }
@@ -191,7 +209,7 @@ mod tests {
             let detected = detect(&Inspection::from_files(files), &Default::default())
                 .unwrap_or_else(|error| panic!("{name}: {error}"));
             let command = detected.processes.values().next().unwrap().command.clone();
-            assert_eq!((detected.label().as_str(), command), ("go-1.24", format!("bin/{program}")), "{name}");
+            assert_eq!((&detected.label()[..5], command), ("go-1.", format!("bin/{program}")), "{name}");
         }
     }
 
@@ -201,7 +219,7 @@ mod tests {
             (&[("pontoon.toml", "[build]\nruntime = \"go\""), ("x.go", MAIN)], &["go mod init"]),
             (&[("go.mod", "module x"), ("cmd/a/a.go", MAIN), ("cmd/b/b.go", MAIN)], &["several", "a, b", "\"bin/a\""]),
             (&[("go.mod", "module x"), ("x.go", "package x")], &["only a library"]),
-            (&[("go.mod", "module x\ngo 2.1"), ("x.go", MAIN)], &["go.mod asks for go 2.1", "go-1.24"]),
+            (&[("go.mod", "module x\ngo 21.1"), ("x.go", MAIN)], &["go.mod asks for go 21.1", "go-1.24"]),
         ];
         for (files, words) in cases {
             let message = detect(&Inspection::from_files(files), &Default::default()).unwrap_err().to_string();

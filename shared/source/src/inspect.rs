@@ -194,6 +194,10 @@ impl Inspection {
                 Some(architecture) => architecture,
                 None => return,
             },
+            // Only the version of its format counts.
+            false if path.ends_with("yarn.lock") || path.ends_with("pnpm-lock.yaml") => {
+                &text[..text.floor_char_boundary(1024)]
+            }
             // It may be a large program.
             false if may_be_build_script(path) && !text.starts_with("#!") && !path.ends_with(".sh") => return,
             false => text,
@@ -305,12 +309,21 @@ fn is_read(path: &str) -> bool {
         || path.ends_with(".go")
         || own_image::may_be_config(path)
         // Those of a workspace's members, too.
-        || (path.ends_with("/package.json") && path.matches('/').count() < 3 && !path.contains("node_modules/"))
+        || (is_of_member(path) && !path.contains("node_modules/"))
+        || crate::dotnet::is_project(path)
+        || path == crate::dotnet::SHARED
         || ["go.mod", "Cargo.toml"].contains(&path.rsplit('/').next().unwrap_or(path))
         // Django and Flask have them one folder down.
         || path.split_once('/').is_some_and(|(_, name)| ["wsgi.py", "asgi.py", "settings.py", "__init__.py", "config.py"].contains(&name))
         || (path.ends_with(".py") && path.contains("settings/") && path.matches('/').count() < 3)
         || may_be_build_script(path)
+}
+
+/// Of the packages of a workspace, the modules of a Java app, and a front end.
+fn is_of_member(path: &str) -> bool {
+    let names = ["package.json", "pnpm-lock.yaml", "pnpm-workspace.yaml", "yarn.lock", ".nvmrc", "pom.xml"];
+    let name = path.rsplit('/').next().unwrap_or(path);
+    path.matches('/').count() < 4 && (names.contains(&name) || name.starts_with("next.config."))
 }
 
 /// As in `build.sh` and `bin/post_compile`.

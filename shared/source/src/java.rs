@@ -3,10 +3,10 @@
 use pontoon_api::builds::runtimes;
 use pontoon_api::manifest::Manifest;
 
-use super::SourceError;
 use super::inspect::Inspection;
 use super::languages::{Rules, Web};
 use super::versions::{self, Wanted};
+use super::{Note, SourceError, xml};
 
 pub(super) const RULES: Rules = Rules {
     language: "java",
@@ -19,20 +19,67 @@ pub(super) const RULES: Rules = Rules {
 /// Build files of Gradle that say the version. `gradle init` puts the program into `app`.
 pub(super) const GRADLE: [&str; 4] = ["build.gradle", "build.gradle.kts", "app/build.gradle", "app/build.gradle.kts"];
 pub(super) const SETTINGS: [&str; 2] = ["settings.gradle", "settings.gradle.kts"];
-/// What precedes the version in pom.xml …
-const IN_POM: [&str; 4] = ["<java.version>", "<maven.compiler.release>", "<maven.compiler.target>", "<release>"];
-/// … and in Gradle's files. The first two name a toolchain.
+/// The elements with the version in pom.xml.
+const IN_POM: [&str; 4] = ["java.version", "maven.compiler.release", "maven.compiler.target", "release"];
+/// What precedes it in Gradle's files. The first two name a toolchain.
 const IN_GRADLE: [&str; 4] = ["JavaLanguageVersion.of", "jvmToolchain", "sourceCompatibility", "options.release"];
 
-/// The version that the source names, or the next one that there is: a newer Java runs what was written for an older one.
+/// The version that the source pins, or else one that compiles for its target.
 fn version(files: &Inspection) -> Option<Wanted> {
+    let exact = toolchain(files).or_else(|| pinned(files));
+    exact.map(|(version, from)| Wanted::new(version.to_string(), from)).or_else(|| compatible(files))
+}
+
+/// The next one that hosts can have without a registry: a newer Java runs what was written for an older one.
+pub(super) fn compatible(files: &Inspection) -> Option<Wanted> {
     if let Some((exact, from)) = toolchain(files) {
         return Some(Wanted::new(exact.to_string(), from));
     }
-    let (wanted, from) = named(files)?;
-    let known = runtimes::all().filter(|known| known.language == "java");
-    let next = known.filter_map(|known| known.version.parse().ok()).filter(|version| *version >= wanted).min();
+    let (wanted, from) = pinned(files).or_else(|| target(files))?;
+    let known = runtimes::of_language("java").filter(|known| known.is_in_level_6);
+    let next = known.map(|known| known.version.major).filter(|version| *version >= wanted).min();
     Some(Wanted::new(next.unwrap_or(wanted).to_string(), from))
+}
+
+pub(super) fn other_version(files: &Inspection, chosen: u32) -> Option<Note> {
+    let (named, from) = toolchain(files).or_else(|| pinned(files)).or_else(|| target(files))?;
+    (named != chosen).then(|| {
+        Note::info(format!(
+            "{from} names Java {named}, and the app is built and run with {chosen}. For that very version, write \
+             runtime = \"java-{named}\" under [build] in pontoon.toml"
+        ))
+    })
+}
+
+/// Whether a build file names a group or a plugin that begins so. Those of Gradle are programs, so any mention counts.
+pub(super) fn uses(files: &Inspection, group: &str) -> bool {
+    let poms = files.texts().filter(|(path, _)| path.rsplit('/').next() == Some("pom.xml"));
+    poms.flat_map(|(_, text)| xml::values(text, "groupId")).any(|found| found.starts_with(group))
+        || GRADLE.into_iter().any(|file| files.text(file).is_some_and(|text| text.contains(group)))
+}
+
+/// `None` for an app that comes built.
+pub(super) fn compile(files: &Inspection) -> Result<Option<String>, SourceError> {
+    if files.has_file("pom.xml") {
+        let maven = if files.has_file("mvnw") { "sh ./mvnw" } else { "mvn" };
+        let settings = if files.has_file("settings.xml") { " --settings settings.xml" } else { "" };
+        return Ok(Some(format!("{maven} --batch-mode -DskipTests{settings} package")));
+    }
+    check_wrapper(files)?;
+    if !files.has_file("gradlew") {
+        return Ok(None);
+    }
+    let declares_stage = |line: &str| {
+        let words =
+            Vec::from_iter(line.split(|c: char| !c.is_alphanumeric() && c != '/').filter(|word| !word.is_empty()));
+        matches!(words[..], ["task", "stage", ..] | ["tasks", "register" | "create", "stage", ..])
+    };
+    // As on Heroku.
+    let has_stage = GRADLE[..2].iter().filter_map(|file| files.text(file)).flat_map(str::lines).any(declares_stage);
+    let task = if has_stage { "stage" } else { "build" };
+    // In one process besides the wrapper, so that it fits into the memory of a build.
+    let small = "--no-daemon --max-workers=2 -Pkotlin.compiler.execution.strategy=in-process";
+    Ok(Some(format!("sh ./gradlew --console=plain {small} --init-script ~/init.gradle {task} -x check")))
 }
 
 /// Gradle takes no other version than that of its toolchain, unless a resolver lets it download one.
@@ -49,7 +96,7 @@ fn after(files: &Inspection, file: &'static str, names: &[&str]) -> Option<(u32,
     rests.find_map(major).map(|version| (version, file))
 }
 
-fn named(files: &Inspection) -> Option<(u32, &'static str)> {
+fn pinned(files: &Inspection) -> Option<(u32, &'static str)> {
     let property = |file: &'static str, name: &str| {
         let line = files.text(file)?.lines().find_map(|line| line.trim_start().strip_prefix(name))?;
         Some((major(line.trim_start_matches([' ', '=', ':']))?, file))
@@ -57,7 +104,13 @@ fn named(files: &Inspection) -> Option<(u32, &'static str)> {
     property("system.properties", "java.runtime.version")
         .or_else(|| property(".sdkmanrc", "java"))
         .or_else(|| Some((major(&versions::from_asdf(files, "java")?.text)?, ".tool-versions")))
-        .or_else(|| after(files, "pom.xml", &IN_POM))
+}
+
+/// The version that it is compiled for.
+fn target(files: &Inspection) -> Option<(u32, &'static str)> {
+    let mut in_pom = IN_POM.iter().flat_map(|name| xml::values(files.text("pom.xml").unwrap_or_default(), name));
+    in_pom
+        .find_map(|text| Some((major(&text)?, "pom.xml")))
         .or_else(|| GRADLE.into_iter().find_map(|file| after(files, file, &IN_GRADLE)))
 }
 
@@ -71,7 +124,7 @@ fn major(text: &str) -> Option<u32> {
     }
 }
 
-fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
+fn check_wrapper(files: &Inspection) -> Result<(), SourceError> {
     let with_gradle = !files.has_file("pom.xml") && RULES.manifests.iter().any(|file| files.has_file(file));
     let wrapper = ["gradlew", "gradle/wrapper/gradle-wrapper.jar"];
     if let Some(missing) = wrapper.into_iter().find(|file| with_gradle && !files.has_file(file)) {
@@ -80,6 +133,11 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
              and add the generated files to the source, even if .gitignore excludes *.jar"
         )));
     }
+    Ok(())
+}
+
+fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
+    check_wrapper(files)?;
     Ok(Web {
         command: START.into(),
         because: "the JAR or WAR of the build".into(),
@@ -139,7 +197,7 @@ mod tests {
     #[test]
     fn what_cannot_be_built_is_refused() {
         let cases: [(Files, &str); 4] = [
-            (&[("build.gradle", "JavaLanguageVersion.of(11)")], "build.gradle asks for java 11"),
+            (&[("build.gradle", "JavaLanguageVersion.of(7)")], "build.gradle asks for java 7"),
             (&[("pom.xml", "<java.version>99</java.version>")], "pom.xml asks for java 99"),
             (&[("build.gradle", "")], "gradlew of the Gradle wrapper is missing"),
             (&[("build.gradle", ""), ("gradlew", "")], "gradle/wrapper/gradle-wrapper.jar of the Gradle"),

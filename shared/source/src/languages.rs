@@ -8,7 +8,7 @@ use super::evidence::Evidence;
 use super::inspect::Inspection;
 use super::procfile::Commands;
 use super::versions::Wanted;
-use super::{SourceError, go, java, node, own_image, php, python, ruby, rust, site};
+use super::{SourceError, dotnet, go, java, node, own_image, php, python, ruby, rust, site};
 
 /// How apps in one language are recognized and started.
 pub(super) struct Rules {
@@ -37,8 +37,17 @@ pub(super) struct Web {
 }
 
 /// In the order in which their files count.
-const ALL: [&Rules; 8] =
-    [&python::RULES, &php::RULES, &ruby::RULES, &go::RULES, &java::RULES, &rust::RULES, &node::RULES, &site::RULES];
+const ALL: [&Rules; 9] = [
+    &python::RULES,
+    &php::RULES,
+    &ruby::RULES,
+    &go::RULES,
+    &java::RULES,
+    &rust::RULES,
+    &dotnet::RULES,
+    &node::RULES,
+    &site::RULES,
+];
 
 /// For apps that bring their own program: they need a Procfile or `[processes]`.
 const PROCFILE: Rules = Rules {
@@ -173,7 +182,7 @@ fn as_before(
 /// The Debian packages that the app's own packages need, besides those of the runtime.
 pub(super) fn packages(files: &Inspection, runtime: &Known) -> Vec<String> {
     match runtime.language {
-        "php" => php::packages(files, runtime.version),
+        "php" => php::packages(files, &runtime.version.to_string()),
         "ruby" => ruby::packages(files),
         "rust" => rust::packages(files),
         _ => Vec::new(),
@@ -181,10 +190,8 @@ pub(super) fn packages(files: &Inspection, runtime: &Known) -> Vec<String> {
 }
 
 /// Files that show a language for which there is no runtime.
-const OTHERS: [(&str, &str); 18] = [
+const OTHERS: [(&str, &str); 15] = [
     ("mix.exs", "Elixir"),
-    ("*.csproj", "C#"),
-    ("*.fsproj", "F#"),
     ("deno.json", "Deno"),
     ("deno.jsonc", "Deno"),
     ("gleam.toml", "Gleam"),
@@ -194,7 +201,6 @@ const OTHERS: [(&str, &str); 18] = [
     ("pubspec.yaml", "Dart"),
     ("stack.yaml", "Haskell"),
     ("shard.yml", "Crystal"),
-    ("*.sln", "C#"),
     ("deps.edn", "Clojure"),
     ("*.cabal", "Haskell"),
     ("build.zig", "Zig"),

@@ -1,7 +1,7 @@
 //! Detects what a Node project makes, a server or files, and how a server starts.
 
 mod frameworks;
-mod package;
+pub(crate) mod package;
 
 use std::collections::BTreeMap;
 
@@ -30,8 +30,15 @@ const MONOREPO: [&str; 4] = ["turbo.json", "nx.json", "lerna.json", "pnpm-worksp
 
 /// The first of the files that version managers read, then `engines` of package.json.
 fn version(files: &Inspection) -> Option<Wanted> {
-    let own = [".nvmrc", ".node-version"].into_iter().find_map(|file| Some(Wanted::new(files.text(file)?, file)));
-    let engines = || Some(Wanted::new(Package::of(files).ok()?.node_version()?, "engines.node of package.json"));
+    version_in(files, "")
+}
+
+/// `folder` is empty, or ends with a slash.
+pub(super) fn version_in(files: &Inspection, folder: &str) -> Option<Wanted> {
+    let text = |file: &str| files.text(&format!("{folder}{file}")).or(files.text(file));
+    let own = [".nvmrc", ".node-version"].into_iter().find_map(|file| Some(Wanted::new(text(file)?, file)));
+    let package = Package::at(files, &format!("{folder}package.json"));
+    let engines = || Some(Wanted::new(package.ok()?.engine("node")?, "engines.node of package.json"));
     own.or_else(|| versions::from_asdf(files, "nodejs")).or_else(engines)
 }
 
@@ -42,9 +49,8 @@ pub(super) fn has_build(files: &Inspection) -> bool {
     files.has_file("package.json") && Package::of(files).map_or(true, has_build)
 }
 
-/// Whether package.json has a script that builds something.
-pub(super) fn has_build_script(files: &Inspection) -> bool {
-    Package::of(files).is_ok_and(|package| package.builds())
+pub(super) fn is_standalone_next(files: &Inspection) -> bool {
+    frameworks::is_set(files, &["next.config.js", "next.config.mjs", "next.config.ts"], "output:standalone")
 }
 
 /// The scripts of package.json by their names.

@@ -47,6 +47,12 @@ pub(super) fn volumes(files: &Inspection, manifest: &Manifest) -> Vec<String> {
         .collect()
 }
 
+/// The names of the Dockerfile's `ARG`s.
+pub(super) fn arguments(files: &Inspection, manifest: &Manifest) -> std::collections::BTreeSet<String> {
+    let dockerfile = files.text(path_of(files, manifest)).and_then(|text| Dockerfile::parse(text).ok());
+    dockerfile.iter().flat_map(Dockerfile::arguments).map(str::to_owned).collect()
+}
+
 /// The commands of a Procfile become the arguments of the image's `ENTRYPOINT`, which may start the same server for each of them. That
 /// is refused for an app that `is_new`.
 pub(super) fn check_entrypoint(

@@ -15,14 +15,20 @@ use crate::procfile::Commands;
 use crate::{Inspection, Note};
 
 /// `language` is that of the build, and `commands` has the processes of the release.
-pub(crate) fn notes(files: &Inspection, manifest: &Manifest, language: &str, commands: &Commands) -> Vec<Note> {
+pub(crate) fn notes(
+    files: &Inspection,
+    manifest: &Manifest,
+    language: &str,
+    commands: &Commands,
+    plan: &crate::Plan,
+) -> Vec<Note> {
     let mut notes = old_platform::notes(files, manifest);
     match language {
         "dockerfile" => notes.extend(dockerfile::notes(files, manifest, commands)),
         _ => notes.extend(
             database::note(files, manifest, language)
                 .into_iter()
-                .chain(build::notes(files, manifest, language, commands)),
+                .chain(build::notes(files, manifest, language, commands, plan)),
         ),
     }
     if language == "java" && manifest.build.command.is_none() && files.has_file(".yo-rc.json") {

@@ -215,15 +215,15 @@ mod tests {
 
     #[test]
     fn what_cannot_be_started_or_built_is_refused() {
-        let package = "[package]\nname = 'x'\nrust-version = '1.99'";
+        let package = "[package]\nname = 'x'\nrust-version = '19.9'";
         let cases: [(Files, &[&str]); 6] = [
             (&[("Cargo.toml", "[package]")], &["Cargo.toml is not valid", "name"]),
             (&[("Cargo.toml", "[workspace]")], &["only a library"]),
-            (&[("Cargo.toml", package)], &["rust-version of Cargo.toml asks for rust >=1.99", "rust-1.96"]),
+            (&[("Cargo.toml", package)], &["rust-version of Cargo.toml asks for rust >=19.9", "rust-1.96"]),
             (&[("Cargo.toml", ""), ("rust-toolchain", "nightly\n")], &["rust-toolchain asks for rust nightly"]),
             (
-                &[("Cargo.toml", ""), ("rust-toolchain.toml", "[toolchain]\nchannel = '1.99.1'")],
-                &["rust-toolchain.toml asks for rust >=1.99.1"],
+                &[("Cargo.toml", ""), ("rust-toolchain.toml", "[toolchain]\nchannel = '19.9.1'")],
+                &["rust-toolchain.toml asks for rust >=19.9.1"],
             ),
             (
                 &[("Cargo.toml", "[package]\nname = 'x'"), ("src/bin/a.rs", ""), ("src/bin/b.rs", "")],

@@ -1,9 +1,9 @@
-//! The steps that an app adds to the build of its runtime: its command, Heroku's hooks, and the assets of a Python app.
+//! The steps that an app adds to the build of its runtime: its command and Heroku's hooks.
 
 use pontoon_api::manifest::Manifest;
 use pontoon_model::Runtime;
 
-use crate::{Inspection, Note, SourceError, node, versions};
+use crate::{Inspection, Note, SourceError};
 
 const HOOKS: [&str; 2] = ["bin/pre_compile", "bin/post_compile"];
 /// Why an app does not get what a new one would.
@@ -18,7 +18,7 @@ pub(crate) struct Steps<'a> {
     pub(crate) notes: Vec<Note>,
 }
 
-/// For an app that `is_new`, hooks and assets are on by default.
+/// For an app that `is_new`, hooks are on by default.
 pub(crate) fn of<'a>(
     files: &Inspection,
     manifest: &'a Manifest,
@@ -47,24 +47,6 @@ pub(crate) fn of<'a>(
             format!("{hook} does not run, {AS_BEFORE}; write hooks = true or false under [build] in pontoon.toml")
         };
         steps.notes.extend(hooks.iter().map(note).map(Note::startup));
-    }
-
-    if language == "python" {
-        let has_assets = files.has_file("package.json") && node::has_build_script(files);
-        let builds_assets = has_assets && build.assets.unwrap_or(is_new);
-        if builds_assets {
-            steps.variables.push((Runtime::ASSETS, "1".into()));
-        } else if has_assets && build.assets.is_none() && build.command.is_none() {
-            steps.notes.push(Note::warning(format!(
-                "package.json is not built, {AS_BEFORE}; write assets = true or false under [build] in pontoon.toml"
-            )));
-        }
-        // A command or a hook may build a package.json in any folder.
-        let has_package = files.paths().any(|path| path.rsplit('/').next() == Some("package.json"));
-        if builds_assets || (has_package && !steps.commands.is_empty() && build.assets != Some(false)) {
-            let version = versions::choose("node", (node::RULES.version)(files).as_ref(), None)?;
-            steps.variables.push((Runtime::NODE, version.version.to_owned()));
-        }
     }
     Ok(steps)
 }

@@ -4,8 +4,8 @@
 use pontoon_api::builds::runtimes::{self, Known};
 use pontoon_model::Runtime;
 
-use super::SourceError;
 use super::inspect::Inspection;
+use super::{Note, SourceError};
 
 /// A version, or a range of versions, that a source asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +19,20 @@ pub(super) struct Wanted {
 impl Wanted {
     pub(super) fn new(text: impl Into<String>, from: &'static str) -> Self {
         Self { text: text.into().trim().to_owned(), from }
+    }
+
+    /// Those that it names.
+    fn versions(&self) -> impl Iterator<Item = String> {
+        let words = self.text.split(|c: char| c.is_whitespace() || "<>=~^!,|".contains(c));
+        let join = |numbers: Vec<u32>| Vec::from_iter(numbers.iter().map(u32::to_string)).join(".");
+        words.map(numbers).map(join).filter(|version| !version.is_empty())
+    }
+
+    /// The first patch of a runtime that will do, if it names one.
+    pub(super) fn least_patch(&self, known: &Known) -> Option<String> {
+        let lower_bounds = self.text.split("||").filter_map(|range| range.split('<').next()?.split(" - ").next());
+        let named = lower_bounds.filter_map(|bound| Self::new(bound, self.from).versions().next());
+        named.filter(|version| version.starts_with(&format!("{}.", known.version))).min_by_key(|one| numbers(one))
     }
 }
 
@@ -38,7 +52,7 @@ pub(super) fn first_available(language: &str, wanted: [Option<Wanted>; 3]) -> Op
 
 /// Chooses a runtime of `language`. `last` is that of the app's last release, which may be in another language.
 pub(super) fn choose(language: &str, wanted: Option<&Wanted>, last: Option<&Runtime>) -> Result<Known, SourceError> {
-    choose_locked(language, wanted, &[], last)
+    choose_locked(language, wanted, &[], last, false)
 }
 
 /// Like [`choose`], among the versions that a lock file allows. An app keeps its version in any case, since that has built it before.
@@ -47,13 +61,22 @@ pub(super) fn choose_locked(
     wanted: Option<&Wanted>,
     locked: &[Wanted],
     last: Option<&Runtime>,
+    is_below_level_7: bool,
 ) -> Result<Known, SourceError> {
     // Composer's `~8.2` is what Bundler writes as `~> 8.2`.
     let text = |wanted: &Wanted| if language == "php" { wanted.text.replace('~', "~>") } else { wanted.text.clone() };
-    let fits = |known: &Known| wanted.is_none_or(|wanted| satisfies(known.version, &text(wanted)));
-    let known: Vec<Known> = runtimes::all().filter(|known| known.language == language).collect();
-    let last = known.iter().find(|known| last.is_some_and(|last| last.name() == known.name));
-    let excluding = |known: &Known| locked.iter().find(|range| !satisfies(known.version, &text(range)));
+    let fits = |known: &Known| wanted.is_none_or(|wanted| satisfies(&known.version.to_string(), &text(wanted)));
+    let mut known = Vec::from_iter(runtimes::of_language(language));
+    for version in wanted.into_iter().chain(locked).flat_map(Wanted::versions) {
+        known.extend(runtimes::with_version(language, &version).filter(|other| !known.contains(other)));
+    }
+    if is_below_level_7 {
+        // The others are refused later, if none of these fits.
+        known.sort_by_key(|known| !known.is_in_level_6);
+    }
+    let last = last.and_then(|last| runtimes::named(last.name()));
+    let last = last.as_ref().filter(|last| last.language == language);
+    let excluding = |known: &Known| locked.iter().find(|range| !satisfies(&known.version.to_string(), &text(range)));
     let mut fitting = last.into_iter().chain(&known).filter(|known| fits(known));
     let allowed = fitting.clone().find(|known| excluding(known).is_none());
     if let Some(found) = allowed.or(last.filter(|last| fits(last))) {
@@ -75,8 +98,20 @@ pub(super) fn choose_locked(
     )))
 }
 
+/// `now` is in Unix milliseconds.
+pub(super) fn end_of_life(known: &Known, now: u64) -> Option<Note> {
+    let today = pontoon_kit::clock::rfc3339(now / 1000);
+    let month = today.get(.."2027-01".len())?;
+    let current = runtimes::of_language(known.language).find(|other| !other.has_ended(month));
+    let advice = current.map_or("a later version".to_owned(), |current| current.label());
+    known.has_ended(month).then(|| {
+        let label = known.label();
+        Note::warning(format!("{label} has reached its end of life, so its makers no longer fix it; move to {advice}"))
+    })
+}
+
 /// Whether a version such as `3.13`, whatever its patch, satisfies a requirement as npm, pip, Poetry, Bundler and Composer write it.
-fn satisfies(version: &str, wanted: &str) -> bool {
+pub(super) fn satisfies(version: &str, wanted: &str) -> bool {
     let version = numbers(version);
     wanted.replace("||", "|").split('|').any(|range| {
         // npm's `18 - 22`, and operators that stand apart from their version.
@@ -100,9 +135,7 @@ fn fits(version: &[u32], operator: &str, wanted: &str) -> bool {
     if matches!(wanted, "*" | "x" | "latest" | "node" | "stable" | "current" | "lts/*") {
         return true;
     }
-    let codenames = [("lts/hydrogen", "18"), ("lts/iron", "20"), ("lts/jod", "22"), ("lts/krypton", "24")];
-    let codename = codenames.iter().find(|(name, _)| wanted.eq_ignore_ascii_case(name));
-    let wanted = numbers(codename.map_or(wanted, |(_, major)| major));
+    let wanted = numbers(wanted);
     if wanted.is_empty() {
         return false;
     }
@@ -128,6 +161,10 @@ fn fits(version: &[u32], operator: &str, wanted: &str) -> bool {
 
 /// The numbers of `v20.11`, `python-3.12.1`, `3.*` and `ruby-3.3.0-preview1`; nothing if it does not begin with one.
 fn numbers(text: &str) -> Vec<u32> {
+    let codenames = [("gallium", 16), ("hydrogen", 18), ("iron", 20), ("jod", 22), ("krypton", 24), ("lithium", 26)];
+    if let Some((_, major)) = codenames.iter().find(|(name, _)| text.eq_ignore_ascii_case(&format!("lts/{name}"))) {
+        return vec![*major];
+    }
     let text = ["python-", "cpython-", "ruby-", "node-", "go", "v"]
         .iter()
         .find_map(|prefix| text.strip_prefix(prefix))
@@ -193,14 +230,14 @@ mod tests {
     #[test]
     fn an_app_keeps_its_version_until_its_source_asks_for_another() {
         let last = Runtime::new("python", &[]);
-        let name = |wanted: &str, last| choose("python", Some(&Wanted::new(wanted, "x")), last).unwrap().name;
-        assert_eq!(choose("python", None, None).unwrap().name, "python-3.13");
-        assert_eq!(choose("python", None, Some(&last)).unwrap().name, "python");
+        let name = |wanted: &str, last| choose("python", Some(&Wanted::new(wanted, "x")), last).unwrap().name();
+        assert_eq!(choose("python", None, None).unwrap().name(), "python-3.13");
+        assert_eq!(choose("python", None, Some(&last)).unwrap().name(), "python");
         assert_eq!(name(">=3.10", Some(&last)), "python");
         assert_eq!(name("3.13", Some(&last)), "python-3.13");
-        assert_eq!(choose("node", None, Some(&last)).unwrap().version, "24");
+        assert_eq!(choose("node", None, Some(&last)).unwrap().version.major, 24);
         // Of an official image, for which a registry must answer, only if nothing else fits.
-        assert_eq!((name("3.12.4", None), name(">=3.12", None)), ("python-3.12", "python-3.13"));
+        assert_eq!([name("3.12.4", None), name(">=3.12", None)], ["python-3.12", "python-3.13"]);
     }
 
     #[test]

@@ -16,7 +16,6 @@ use flate2::read::GzDecoder;
 use futures_util::StreamExt;
 use pontoon_model::{BuildSpec, Runtime, Timestamp};
 use pontoon_proto::LogLine;
-use tar::{Builder, EntryType, Header};
 use tokio::sync::mpsc;
 use tokio_util::io::ReaderStream;
 
@@ -24,7 +23,8 @@ use super::admission::{self, Allowance};
 use super::image_builder::Needed;
 use super::servo::{LOG_FILE, limits, log_config};
 use super::{DockerRuntime, USER, caches, describe, labels, logs, network, status, unreachable};
-use crate::bundles::archive::{self, APP_ID, ArchiveError};
+use crate::bundles::archive::{self, ArchiveError};
+use crate::bundles::assets;
 use crate::runtime::{BuildJob, RuntimeError};
 
 /// Where the certificates are mounted in build containers.
@@ -35,15 +35,20 @@ const CA_VARIABLES: [&str; 6] =
 /// Copied from the environment of the agent, so that builds use the same proxy.
 pub(super) const PROXY_VARIABLES: [&str; 6] =
     ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy"];
-/// How long to wait for the exit code of a build after its output has ended.
-const OUTPUT_MARGIN: Duration = Duration::from_secs(5);
+/// For Docker to say how a build has ended, beyond the build's own limit. A busy engine can take a minute.
+const EXIT_MARGIN: Duration = Duration::from_secs(5 * 60);
+/// How often Docker may fail to say that, a second apart.
+const INSPECT_TRIES: u32 = 30;
+/// For the bundle with the previous assets. The build can do without.
+const PREVIOUS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Makes the kernel end a build before anything else when the machine runs out of memory: it may use more than it reserves.
 pub(super) const OOM_SCORE: i64 = 1000;
-/// On build images whose script runs `[build] command` and the hooks.
-const STEPS_LABEL: &str = "pontoon.steps";
+/// On build images whose scripts take the plan. `images/build.sh` sets it.
+const STEPS_LABEL: (&str, &str) = ("pontoon.steps", "2");
 
 impl DockerRuntime {
-    pub(super) async fn run_build(&self, job: BuildJob) -> Result<(), RuntimeError> {
+    pub(super) async fn run_build(&self, mut job: BuildJob) -> Result<(), RuntimeError> {
+        job.spec.env = with_plan(&job).await?;
         let name = format!("pontoon-{}-{}-{}", self.settings.cluster, self.settings.host, job.spec.id);
         let building = async {
             match job.spec.runtime().is_image() {
@@ -79,11 +84,12 @@ impl DockerRuntime {
         let network = self.build_network(&job.spec).await?;
         caches::note_use(&self.settings, &job.spec);
         super::renewal::note_use(&self.settings, &job.spec.runtime());
+        super::renewal::note_use(&self.settings, &builder_of(&job.spec));
         // Left over if the agent was killed during this build.
         self.remove_container(name).await.map_err(engine_failed)?;
         let allowance = Allowance::of_build(&self.settings);
         let needed = images_needed(job).await;
-        if Runtime::has_own_steps(&job.spec.env) && self.has_outdated_image(&job.spec).await {
+        if needed == Needed::BothImages && self.has_outdated_image(&job.spec).await {
             self.build_images(job, needed).await?;
         }
         let create = || admission::create(&self.engine, name, self.build_body(&job.spec, needed, &network), &allowance);
@@ -94,18 +100,20 @@ impl DockerRuntime {
             }
             created => created.map_err(engine_failed)?,
         }
-        self.put_source(name, &job.source).await?;
+        self.put_source(name, job).await?;
+        if let Err(why) = self.put_previous_assets(name, job).await {
+            log(&job.output, &format!("       pages that are open may miss the live release's assets: {why}")).await;
+        }
         network::start(&self.engine, &self.settings, name).await.map_err(engine_failed)?;
         self.follow(name, job).await?;
-        self.take_bundle(name, job).await
+        self.take_bundle(name, job, needed == Needed::BothImages).await
     }
 
-    /// Whether the build image is one of a released version, whose script would skip the app's own steps.
+    /// Whether the build image is one of a released version.
     async fn has_outdated_image(&self, spec: &BuildSpec) -> bool {
-        let image = self.engine.inspect_image(&spec.runtime().build_image()).await;
-        image.is_ok_and(|image| {
-            !image.config.and_then(|config| config.labels).is_some_and(|all| all.contains_key(STEPS_LABEL))
-        })
+        let Ok(image) = self.engine.inspect_image(&builder_of(spec).build_image()).await else { return false };
+        let labels = image.config.and_then(|config| config.labels).unwrap_or_default();
+        labels.get(STEPS_LABEL.0).map(String::as_str) != Some(STEPS_LABEL.1)
     }
 
     /// Builds the images of the app's runtime, which are missing at its first build on this host.
@@ -118,14 +126,17 @@ impl DockerRuntime {
         let _ = job.output.send(LogLine { at, stderr: false, text }).await;
         let (image, _) = command_of(&job.spec, needed);
         let missing = |why| failed(RuntimeError::ImageMissing { image, why }.to_string());
-        self.image_builder.build(&runtime, needed, Some(&job.output)).await.map_err(missing)
+        self.image_builder.build(&builder_of(&job.spec), needed, Some(&job.output)).await.map_err(missing)
     }
 
     fn build_body(&self, spec: &BuildSpec, needed: Needed, network: &str) -> ContainerCreateBody {
         let mut env: BTreeMap<String, String> = spec.env.clone();
+        let own = Vec::from_iter(spec.env.keys().map(String::as_str).filter(|name| !name.starts_with("PONTOON_")));
+        env.insert("PONTOON_VARIABLES".to_owned(), own.join(" "));
         env.extend(PROXY_VARIABLES.iter().filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?))));
         env.extend(spec.layered.then(|| ("PONTOON_LAYERS".to_owned(), "1".to_owned())));
         let mut binds = vec![format!("{}:/cache", caches::name_of(&self.settings, spec))];
+        binds.extend(caches::workspace_of(&self.settings, spec).map(|volume| format!("{volume}:/app")));
         if let Some(bundle) = &self.settings.ca_bundle {
             binds.push(format!("{}:{CA_INSIDE}:ro", bundle.display()));
             env.extend(CA_VARIABLES.iter().map(|name| ((*name).to_owned(), CA_INSIDE.to_owned())));
@@ -156,19 +167,39 @@ impl DockerRuntime {
         }
     }
 
-    /// Copies the source to `/app` and gives the root of the cache volume to the build user.
-    async fn put_source(&self, name: &str, source: &Path) -> Result<(), RuntimeError> {
-        let (source, folder) = (source.to_owned(), self.settings.temporary.clone());
+    /// Copies the source to `/app`, or beside it if that has the files of the last build.
+    async fn put_source(&self, name: &str, job: &BuildJob) -> Result<(), RuntimeError> {
+        let (source, folder) = (job.source.clone(), self.settings.temporary.clone());
         let file = pontoon_kit::spawn_blocking(move || source_tar(&source, &folder))
             .await
             .map_err(|error| failed(error.to_string()))?
             .map_err(|error| failed(format!("the source cannot be unpacked: {error}")))?;
-        let stream = ReaderStream::with_capacity(tokio::fs::File::from_std(file), 256 * 1024);
-        let options = UploadToContainerOptionsBuilder::default().path("/").build();
-        self.engine
-            .upload_to_container(name, Some(options), body_try_stream(stream))
-            .await
-            .map_err(|error| failed(format!("cannot copy the source to the build container: {}", describe(&error))))
+        let place = if caches::workspace_of(&self.settings, &job.spec).is_some() { "/tmp" } else { "/" };
+        let copied = self.unpack_in(name, place, file).await;
+        copied.map_err(|why| failed(format!("cannot copy the source to the build container: {why}")))
+    }
+
+    async fn put_previous_assets(&self, name: &str, job: &BuildJob) -> Result<(), String> {
+        let Some(previous) = job.spec.previous else { return Ok(()) };
+        let fetched = tokio::time::timeout(PREVIOUS_TIMEOUT, job.blobs.ensure(previous)).await;
+        let bundle = fetched.map_err(|_| "fetching them took too long")?.map_err(|error| error.to_string())?;
+        let folder = self.settings.temporary.clone();
+        let copying = pontoon_kit::spawn_blocking(move || {
+            let file = tempfile::tempfile_in(folder)?;
+            Ok::<_, ArchiveError>(assets::copy(&bundle, io::BufWriter::new(&file))?.then_some(file))
+        });
+        match copying.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())? {
+            Some(file) => self.unpack_in(name, "/tmp", file).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn unpack_in(&self, container: &str, folder: &str, mut archive: File) -> Result<(), String> {
+        archive.rewind().map_err(|error| error.to_string())?;
+        let stream = ReaderStream::with_capacity(tokio::fs::File::from_std(archive), 256 * 1024);
+        let options = UploadToContainerOptionsBuilder::default().path(folder).build();
+        let uploading = self.engine.upload_to_container(container, Some(options), body_try_stream(stream));
+        uploading.await.map_err(|error| describe(&error))
     }
 
     /// Forwards the output until the build ends. Fails unless the build succeeded.
@@ -183,15 +214,16 @@ impl DockerRuntime {
                 }
             }
         };
-        if tokio::time::timeout(job.spec.timeout, copying).await.is_err() {
+        let deadline = tokio::time::Instant::now() + job.spec.timeout;
+        if tokio::time::timeout_at(deadline, copying).await.is_err() {
             let killed = self.engine.kill_container(name, None::<KillContainerOptions>).await;
             killed.map_err(|error| failed(describe(&error)))?;
             log(&job.output, "the build was stopped").await;
             return Err(failed(format!("the build took longer than {} s and was stopped", job.spec.timeout.as_secs())));
         }
-        let state = tokio::time::timeout(OUTPUT_MARGIN, self.wait_for_exit(name))
-            .await
-            .map_err(|_| failed("the connection to the output of the build was lost".to_owned()))??;
+        // The output also ends if its connection breaks, and then the build goes on.
+        let late = |_| failed("Docker has not reported the end of the build; check its log on that host".to_owned());
+        let state = tokio::time::timeout_at(deadline + EXIT_MARGIN, self.wait_for_exit(name)).await.map_err(late)??;
         match state {
             (0, _) => Ok(()),
             (_, true) => Err(failed(format!("the build exceeded its memory limit of {}", job.spec.size.memory))),
@@ -201,12 +233,19 @@ impl DockerRuntime {
 
     /// Waits until the build has exited. Returns its exit code and whether it ran out of memory.
     pub(super) async fn wait_for_exit(&self, name: &str) -> Result<(i64, bool), RuntimeError> {
+        let mut failures = 0;
         loop {
-            let container = self
-                .engine
-                .inspect_container(name, None::<InspectContainerOptions>)
-                .await
-                .map_err(|error| failed(format!("cannot inspect the build container: {}", describe(&error))))?;
+            let container = match self.engine.inspect_container(name, None::<InspectContainerOptions>).await {
+                Ok(container) => container,
+                Err(error) if status(&error) == Some(404) || failures == INSPECT_TRIES => {
+                    return Err(failed(format!("cannot inspect the build container: {}", describe(&error))));
+                }
+                Err(_) => {
+                    failures += 1;
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    continue;
+                }
+            };
             let state = container.state.unwrap_or_default();
             if state.running != Some(true) {
                 return Ok((state.exit_code.unwrap_or(-1), state.oom_killed == Some(true)));
@@ -214,6 +253,20 @@ impl DockerRuntime {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
+}
+
+async fn with_plan(job: &BuildJob) -> Result<BTreeMap<String, String>, RuntimeError> {
+    let (source, runtime, mut env) = (job.source.clone(), job.spec.runtime(), job.spec.env.clone());
+    let planning = pontoon_kit::spawn_blocking(move || {
+        pontoon_source::complete_plan(&source, &runtime, &mut env).map_err(|error| failed(error.to_string()))?;
+        Ok(env)
+    });
+    planning.await.map_err(|error| failed(error.to_string()))?
+}
+
+/// The runtime of its build image.
+fn builder_of(spec: &BuildSpec) -> Runtime {
+    spec.env.get(Runtime::NODE).map_or_else(|| spec.runtime(), |version| spec.runtime().with_node(version))
 }
 
 /// A Procfile app without `bin/build`, such as a database, has nothing to build. Its packages are then not installed a second time, in a
@@ -246,7 +299,7 @@ fn may_have_build_script(source: impl io::Read) -> io::Result<bool> {
 /// The image and the entry point of a build.
 fn command_of(spec: &BuildSpec, needed: Needed) -> (String, Vec<String>) {
     match needed {
-        Needed::BothImages => (spec.runtime().build_image(), vec!["/pontoon/build".into()]),
+        Needed::BothImages => (builder_of(spec).build_image(), vec!["/pontoon/build".into()]),
         Needed::RunImage => (spec.runtime().run_image(), vec!["echo".into(), "-----> Nothing to build".into()]),
     }
 }
@@ -268,22 +321,10 @@ pub(super) async fn log(output: &mpsc::Sender<LogLine>, text: &str) {
     let _ = output.send(LogLine { at, stderr: true, text: text.to_owned() }).await;
 }
 
-/// Creates an uncompressed tar to unpack at the root of the container: `app/…` with the source, and an empty `cache/`.
+/// Creates an uncompressed tar with the source in `app/`.
 fn source_tar(source: &Path, folder: &Path) -> Result<File, ArchiveError> {
     let mut file = tempfile::tempfile_in(folder)?;
     let reader = GzDecoder::new(BufReader::new(File::open(source)?));
     archive::rewrite_source(reader, io::BufWriter::new(&mut file))?;
-    // Overwrite the two empty blocks at the end of the archive.
-    file.seek(io::SeekFrom::End(-1024))?;
-    let mut header = Header::new_gnu();
-    header.set_entry_type(EntryType::Directory);
-    header.set_uid(APP_ID);
-    header.set_gid(APP_ID);
-    header.set_mode(0o755);
-    header.set_size(0);
-    let mut builder = Builder::new(&mut file);
-    builder.append_data(&mut header, "cache", io::empty())?;
-    builder.into_inner()?;
-    file.rewind()?;
     Ok(file)
 }

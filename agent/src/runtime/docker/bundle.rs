@@ -1,7 +1,7 @@
 //! Takes the bundle and its layers out of a build's container.
 
 use std::collections::HashMap;
-use std::io;
+use std::io::{self, Read};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
@@ -12,6 +12,7 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 use super::build::{failed, log, with_causes};
 use super::{DockerRuntime, caches, describe};
 use crate::bundles::archive::ArchiveError;
+use crate::bundles::handover::{self, Handover};
 use crate::bundles::layers::{self, Split};
 use crate::runtime::{BuildJob, RuntimeError};
 
@@ -29,18 +30,28 @@ impl CachedLayers {
 }
 
 impl DockerRuntime {
-    pub(super) async fn take_bundle(&self, container: &str, job: &BuildJob) -> Result<(), RuntimeError> {
+    /// Without `has_script`, the container has only the source.
+    pub(super) async fn take_bundle(
+        &self,
+        container: &str,
+        job: &BuildJob,
+        has_script: bool,
+    ) -> Result<(), RuntimeError> {
         log(&job.output, "-----> Packing the app").await;
-        let folders = if job.spec.layered { layers::folders(&job.spec.runtime()) } else { &[] };
-        let mut split = self.split(container, job, "/app", "", folders).await?;
-        // Without the folder that has hard links to the outside. Those in the cache have none, and come first.
-        for fewer in (0..folders.len()).rev() {
-            if split.is_none() {
-                split = self.split(container, job, "/app", "", &folders[..fewer]).await?;
-            }
-        }
-        let mut split = split.ok_or_else(|| cannot_pack("its hard links cannot be stored"))?;
-        for (at, (folder, path)) in std::mem::take(&mut split.cached).into_iter().enumerate() {
+        let (folders, to) =
+            (if job.spec.layered { layers::folders(&job.spec.runtime()) } else { &[] }, job.parts.clone());
+        let Handover { files, layers, mut report } = match has_script {
+            true => self.read(container, handover::FOLDER, move |from| handover::read(from, folders, &to)).await?,
+            false => Handover::default(),
+        };
+        report.built_in.retain(|name| job.spec.env.contains_key(name));
+        job.report.get_or_init(|| report);
+        let mut split = match files {
+            Some(files) => files,
+            None => self.whole_app(container, job, folders).await?,
+        };
+        let linked = std::mem::take(&mut split.cached).into_iter().map(|(folder, path)| (Some(folder), path));
+        for (at, (folder, path)) in linked.chain(layers.into_values().map(|path| (None, path))).enumerate() {
             split.layers.insert(at, self.cached_layer(container, job, folder, path).await?);
         }
         let bundle = job.bundle.clone();
@@ -50,11 +61,29 @@ impl DockerRuntime {
             .map_err(cannot_pack)
     }
 
+    async fn whole_app(
+        &self,
+        container: &str,
+        job: &BuildJob,
+        folders: &'static [&str],
+    ) -> Result<Split, RuntimeError> {
+        // Without the folder that has hard links to the outside. Those in the cache have none, and come first.
+        for count in (0..=folders.len()).rev() {
+            let to = job.parts.clone();
+            let split = move |from: &mut dyn Read| layers::split(from, Some("app"), "", &folders[..count], &to);
+            if let Some(split) = self.read(container, "/app", split).await? {
+                return Ok(split);
+            }
+        }
+        Err(cannot_pack("its hard links cannot be stored"))
+    }
+
+    /// `path` is a folder that belongs at `folder` in the app, or else an archive.
     async fn cached_layer(
         &self,
         container: &str,
         job: &BuildJob,
-        folder: &'static str,
+        folder: Option<&'static str>,
         path: String,
     ) -> Result<BlobRef, RuntimeError> {
         let key = (caches::name_of(&self.settings, &job.spec), path);
@@ -66,10 +95,17 @@ impl DockerRuntime {
         {
             return Ok(layer);
         }
-        log(&job.output, &format!("-----> Packing {folder}")).await;
-        let split = self.split(container, job, &key.1, folder, &[folder]).await?;
-        let layer = split.and_then(|split| split.layers.first().copied());
-        let layer = layer.ok_or_else(|| cannot_pack(format!("{folder} is a link to something that is no folder")))?;
+        let (name, to) = (key.1.rsplit('/').next().unwrap_or_default().to_owned(), job.parts.clone());
+        let what = folder.or(name.split('-').next()).unwrap_or_default().to_owned();
+        log(&job.output, &format!("-----> Packing {what}")).await;
+        let pack = move |from: &mut dyn Read| match folder {
+            Some(folder) => {
+                Ok(layers::split(from, Some(&name), folder, &[folder], &to)?.and_then(|mut all| all.layers.pop()))
+            }
+            None => tar::Archive::new(from).entries()?.next().map(|file| layers::pack(file?, &to)).transpose(),
+        };
+        let layer = self.read(container, &key.1, pack).await?;
+        let layer = layer.ok_or_else(|| cannot_pack(format!("{what} is a link to something that is no folder")))?;
         let mut all = self.cached_layers.lock();
         if all.len() >= REMEMBERED {
             all.clear();
@@ -78,22 +114,20 @@ impl DockerRuntime {
         Ok(layer)
     }
 
-    async fn split(
+    /// Gives Docker's archive of a path in the container to `reader`.
+    async fn read<T: Send + 'static>(
         &self,
         container: &str,
-        job: &BuildJob,
         path: &str,
-        within: &'static str,
-        folders: &[&'static str],
-    ) -> Result<Option<Split>, RuntimeError> {
+        reader: impl FnOnce(&mut dyn Read) -> Result<T, ArchiveError> + Send + 'static,
+    ) -> Result<T, RuntimeError> {
         let options = DownloadFromContainerOptionsBuilder::default().path(path).build();
         let stream = self.engine.download_from_container(container, Some(options));
-        let reader =
+        let archive =
             SyncIoBridge::new(StreamReader::new(stream.map_err(|error| io::Error::other(describe(&error))).boxed()));
-        let (top, folders, to) =
-            (path.rsplit('/').next().unwrap_or_default().to_owned(), folders.to_vec(), job.parts.clone());
-        let splitting = pontoon_kit::spawn_blocking(move || layers::split(reader, &top, within, &folders, &to));
-        splitting.await.map_err(cannot_pack)?.map_err(|error| match error {
+        let reading =
+            pontoon_kit::spawn_blocking(move || reader(&mut io::BufReader::with_capacity(256 * 1024, archive)));
+        reading.await.map_err(cannot_pack)?.map_err(|error| match error {
             ArchiveError::TooLarge(_) => failed(format!("the built app is too large: {error}")),
             other => cannot_pack(with_causes(&other)),
         })

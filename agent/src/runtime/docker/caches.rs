@@ -26,6 +26,12 @@ pub(super) fn name_of(settings: &DockerSettings, spec: &BuildSpec) -> String {
     format!("{}{}{}", prefix(&settings.cluster), spec.app, spec.cache_id.map(|id| format!(".{id}")).unwrap_or_default())
 }
 
+/// The volume for `/app`, if the build installs Node's packages. Agents that share an engine must not share it.
+pub(super) fn workspace_of(settings: &DockerSettings, spec: &BuildSpec) -> Option<String> {
+    let has_packages = spec.env.contains_key(pontoon_model::Runtime::PACKAGES);
+    has_packages.then(|| format!("{}.on-{}", name_of(settings, spec), settings.host))
+}
+
 /// What BuildKit puts before the ids of an app's cache mounts. An old frontend puts nothing there, so it must be hard to guess.
 pub(super) fn mount_namespace(settings: &DockerSettings, spec: &BuildSpec) -> io::Result<String> {
     let path = settings.caches.join("salt");
@@ -63,7 +69,8 @@ pub(crate) fn expire(folder: &Path, cluster: &str, app: &AppName) -> io::Result<
 
 /// Records that a build uses its cache.
 pub(super) fn note_use(settings: &DockerSettings, spec: &BuildSpec) {
-    if let Err(error) = touch(&settings.caches, &name_of(settings, spec)) {
+    let mut volumes = [name_of(settings, spec)].into_iter().chain(workspace_of(settings, spec));
+    if let Err(error) = volumes.try_for_each(|volume| touch(&settings.caches, &volume)) {
         tracing::warn!(%error, app = %spec.app, "cannot record the use of a build cache; it may be removed too early");
     }
 }

@@ -37,10 +37,10 @@ fn parse_runtime(text: &str) -> Result<String, String> {
     let name = runtime.name();
     let packages: Vec<String> = runtime.packages().filter(|name| !name.is_empty()).map(str::to_owned).collect();
     check_packages(&packages).map_err(|why| format!("the list of packages {why}"))?;
-    if name == "base" || runtimes::all().any(|known| known.name == name) {
+    if name == "base" || runtimes::named(name).is_some() {
         return Ok(text.to_owned());
     }
-    let names: Vec<&str> = runtimes::all().map(|known| known.name).collect();
+    let names: Vec<String> = runtimes::all().map(|known| known.name()).collect();
     Err(format!("valid runtimes: {}", names.join(", ")))
 }
 

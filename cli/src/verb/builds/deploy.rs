@@ -245,6 +245,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         Err(error) => return Err(undo(client, &app, before.is_none(), error, &progress).await),
     };
     progress.line(&describe(&source, &origin, args.image.as_deref()));
+    source.plan.iter().for_each(|line| progress.line(&format!("  {}", output::escaped(line))));
     source.notes.iter().for_each(|note| progress.line(&output::escaped(note)));
     if let Origin::Packed(packed) = &origin {
         packed.docker_note(&source.runtime).iter().for_each(|note| progress.line(&output::escaped(note)));

@@ -34,7 +34,8 @@ pub(super) fn run(global: &GlobalArgs, args: &DeployArgs) -> anyhow::Result<()> 
     let app = args.app.app.clone().or(manifest.name).or_else(|| which_app::name_from_folder(&args.path)).context(
         "the name of this folder is not a valid app name: use --app NAME, or write name = \"...\" to pontoon.toml",
     )?;
-    let history = History { app: Some(app.clone()), ..history(global, &app)? };
+    let history =
+        History { app: Some(app.clone()), now: Some(pontoon_kit::clock::unix_millis()), ..history(global, &app)? };
     let inspecting = async {
         let packed = pack_on_thread(args).await?;
         let archive = packed.file.path().to_owned();
@@ -81,6 +82,7 @@ async fn ask(client: &Client, app: &AppName) -> Result<History, ClientError> {
         // With a live release, the scale has exactly its process types.
         live_has_web: shown.live.map(|_| shown.scale.contains_key(&ProcessName::web())),
         ignores_platform_files: releases.iter().any(|release| release.live && !release.reads_platform_files),
+        keeps_former_defaults: releases.iter().any(|release| release.live && !release.has_framework_defaults),
         ..History::default()
     })
 }
@@ -89,8 +91,7 @@ async fn ask(client: &Client, app: &AppName) -> Result<History, ClientError> {
 fn runtime_of(release: &Release) -> Runtime {
     let label = releases::runtime(&release.runtime, release.language);
     let label = label.split(',').next().unwrap_or_default();
-    let known = runtimes::all().find(|known| known.label() == label);
-    Runtime::new(known.map_or(label, |known| known.name), &[])
+    runtimes::named(label).map_or_else(|| label.to_owned(), |known| known.name()).into()
 }
 
 /// What a new app takes, besides its build.
@@ -157,17 +158,19 @@ fn print(format: Format, packed: &Packed, detected: Detected) -> anyhow::Result<
         rules.push("files that it writes outside of volumes are lost at each deploy and restart");
     }
     let (build, needs) = (&detected.manifest.build.command, Needs::of(&detected)?);
+    let plan = detected.plan_lines();
     let commands: BTreeMap<_, _> =
         detected.processes.into_iter().map(|(name, process)| (name, process.command)).collect();
     let value = json!({
         "runtime": runtime, "because": because, "processes": commands, "build": build, "notes": notes,
         "servos": needs.servos, "databases": needs.databases, "required_variables": needs.variables, "volumes": needs.volumes,
-        "files": packed.files, "ignored": packed.ignored, "size": packed.size,
+        "files": packed.files, "ignored": packed.ignored, "size": packed.size, "plan": plan,
     });
     Ok(output::print(format, &value, |_| {
         let mut lines = vec![format!("{runtime}, detected by {because}")];
         lines.extend(build.iter().map(|command| format!("built with: {command}")));
         lines.extend(processes(&commands).chain(needs.lines()));
+        lines.extend(plan.iter().map(|line| output::escaped(line).to_string()));
         lines.extend(rules.iter().map(|rule| (*rule).to_owned()).chain(notes.iter().cloned()));
         lines.push(format!("\n{} files to upload ({}):", packed.files.len(), size(packed.size)));
         lines.extend(packed.files.iter().map(|path| format!("  {}", path.display())));

@@ -39,6 +39,7 @@ fn list(releases: &[Release]) -> String {
                 Some(release.reason.clone()),
                 release.user.as_ref().map(|user| format!("by {user}")),
                 commit,
+                (!release.toolchains.is_empty()).then(|| output::escaped(&release.toolchains.join(", ")).to_string()),
                 release.failure.clone(),
             ]
             .into_iter()
@@ -82,6 +83,8 @@ mod tests {
             bundle_size: 3_400_000,
             commit: pontoon_model::Commit::new(&"ab".repeat(20), "Tea", "Add green tea").ok().filter(|_| live),
             reads_platform_files: true,
+            has_framework_defaults: true,
+            toolchains: Vec::new(),
             user: None,
         };
         expect![[r#"

@@ -191,6 +191,10 @@ impl State {
                 ..build.settings.clone()
             },
         };
+        if let Some(report) = command.facts.report.clone() {
+            release.settings.toolchains = report.toolchains;
+            release.settings.built_in.extend(report.built_in);
+        }
         if self.step_of(&app.name).is_some_and(|(_, step)| step.build == Some(build.id)) {
             self.hold_release(app, release, command.facts.image.as_ref());
             return Ok(Reply::Done);

@@ -75,6 +75,9 @@ impl<'a> Storage<'a> {
             promoted_from: _,
             user: _,
             image_tag: _,
+            has_framework_defaults: _,
+            toolchains: _,
+            built_in: _,
             // A deploy has copied these into the app, and a rollback does not do so again.
             initial_scale: _,
             autoscale: _,

@@ -72,12 +72,13 @@ pub fn assignment<E>(
     Ok(Assignment { host: name.clone(), generation, servos, builds, level: state.feature_level() })
 }
 
-/// Whether host `name` needs a blob: the bundle of one of its servos, a part of that, or the source of one of its builds.
+/// Whether host `name` needs a blob: the bundle of one of its servos, a part of that, or what one of its builds reads.
 pub fn needs_blob(state: &State, name: &HostName, digest: &Digest) -> bool {
     let architecture = state.host(name).and_then(|host| host.facts.architecture.as_ref());
     let releases = state.servos_on(name).filter_map(|servo| state.release(&servo.app, servo.release));
     let bundles = releases.flat_map(|release| release.blobs_for(architecture));
-    bundles.chain(state.builds_on(name).map(|build| build.source)).any(|blob| blob.digest == *digest)
+    let of_builds = state.builds_on(name).flat_map(|build| [Some(build.source), previous_bundle(state, build)]);
+    bundles.chain(of_builds.flatten()).any(|blob| blob.digest == *digest)
 }
 
 fn opened<E>(
@@ -262,6 +263,10 @@ fn build_spec<E>(
     // What is kept out of the environment of servos must not end up in an image either.
     env.retain(|name, _| !build.settings.files.values().any(|secret| secret == name));
     DatabaseVariables::add(&build.settings.database_variables, &mut env);
+    if !build.settings.build_without_variables {
+        env.insert("PONTOON_APP".to_owned(), build.app.to_string());
+        env.insert(ServoSpec::DOMAIN.to_owned(), own_host(state, &build.app));
+    }
     env.extend(by_id.into_iter().chain(build.settings.build_env.clone()));
     let dockerfile = env.remove(Runtime::DOCKERFILE);
     Ok(BuildSpec {
@@ -279,12 +284,21 @@ fn build_spec<E>(
         splits_layers: state.hosts_that_belong().all(|host| host.has_level_6()),
         reports_tag: state.feature_level() >= level::IMAGE_UPDATES,
         pinned: state.pinned_image(&build.app).cloned(),
+        wants_report: state.feature_level() >= level::BUILD_PLANS,
+        previous: previous_bundle(state, build),
         wall: state.wall_of(&build.app),
         cache_owner: state
             .app(&build.app)
             .and_then(|app| state.project(app.project.as_ref()?))
             .map(|project| format!("{}.{}", project.name, project.created_at.0)),
     })
+}
+
+/// Images and databases have no list of assets.
+fn previous_bundle(state: &State, build: &Build) -> Option<pontoon_model::BlobRef> {
+    let live = state.live_release(&build.app)?;
+    let has_files = !live.settings.runtime_of(live.language).is_image() && live.settings.service.is_none();
+    (state.feature_level() >= level::BUILD_PLANS && has_files).then_some(live.bundle)
 }
 
 /// A host name at which users reach an app: preferably one of its own domains, else the default host name.

@@ -7,6 +7,7 @@ use pontoon_api::builds::runtimes;
 use pontoon_api::states::ReleaseState;
 use pontoon_core::State;
 use pontoon_core::apps::plan::rollout;
+use pontoon_core::builds::built_in;
 use pontoon_core::state::host_names::default_host;
 use pontoon_core::state::progress::{has_completed, is_finished_job};
 use pontoon_model::{
@@ -82,6 +83,8 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
     let completed = servos.find(|servo| has_completed(state, servo) && !is_finished_job(state, servo)).map(|servo| {
         format!("servo {} exited with code 0; it is restarted with a backoff of up to a minute", servo.id)
     });
+    let unhealthy = up.iter().find_map(|servo| rollout::unhealthy(state, servo));
+    let outdated = state.release(&row.app, row.release).and_then(|release| built_in::warning(state, release));
     api::Deployment {
         for_base_image: row.is_for_base_images(),
         user: row.user.clone(),
@@ -99,7 +102,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             _ => None,
         },
         watched: row.phase.before().is_some() && app.live.is_some_and(|live| live.deployment == row.id),
-        warnings: up.iter().find_map(|servo| rollout::unhealthy(state, servo)).into_iter().chain(completed).collect(),
+        warnings: [unhealthy, completed, outdated].into_iter().flatten().collect(),
         superseded: row.is_superseded(),
         started_at: row.started_at.0,
         ended_at: match row.phase {
@@ -162,6 +165,8 @@ pub(crate) fn release(state: &State, app: &App, release: &Release) -> api::Relea
         commit: release.settings.commit.clone(),
         changes: before.map(|before| super::release_changes::between(before, release)).unwrap_or_default(),
         reads_platform_files: release.settings.reads_platform_files,
+        has_framework_defaults: release.settings.has_framework_defaults,
+        toolchains: release.settings.toolchains.clone(),
     }
 }
 

@@ -138,9 +138,7 @@ pub(crate) async fn accept(
 ) -> ApiResult<Source> {
     let path = incoming.flushed().await?.to_owned();
     let state = api.cluster.feed.snapshot();
-    let of_new_app =
-        History { ignores_platform_files: state.feature_level() < level::PLATFORM_FILES, ..History::default() };
-    let history = app.map_or(of_new_app, |app| history(&state, app));
+    let history = app.map_or_else(|| history_of_new_app(&state), |app| history(&state, app));
     let Prepared { inspection, detected, converted, top_folder } =
         on_worker(move || Ok(pontoon_source::prepare(&path, &history)?)).await?;
     if let Some(converted) = converted {
@@ -174,6 +172,7 @@ pub(crate) async fn accept(
         files: inspection.files,
         language: detected.language,
         runtime: detected.label(),
+        plan: detected.plan_lines(),
         processes: detected.processes.into_iter().map(|(name, process)| (name, process.command)).collect_map(),
         because: detected.because,
         top_folder,
@@ -186,13 +185,33 @@ fn aborted(why: &str) -> ApiError {
 }
 
 pub(crate) fn history(state: &State, app: &AppName) -> History {
+    let new = history_of_new_app(state);
+    let own_size = state.app(app).and_then(|row| row.scale.get(&ProcessName::web()));
+    let most = new.most_memory.into_iter().chain(state.memory_quota_of(app)).min();
     History {
+        keeps_former_defaults: new.keeps_former_defaults
+            || state.live_release(app).is_some_and(|release| !release.settings.has_framework_defaults),
+        memory: own_size.map(|scale| scale.size.memory),
+        most_memory: most,
         app: Some(app.clone()),
         variables: state.app(app).iter().flat_map(|row| row.env.keys()).cloned().collect(),
         runtime: state.releases(app).next_back().map(|release| release.settings.builder_of(release.language)),
         live_has_web: state.live_release(app).map(|release| release.processes.contains_key(&ProcessName::web())),
-        ignores_platform_files: state.feature_level() < level::PLATFORM_FILES
+        ignores_platform_files: new.ignores_platform_files
             || state.live_release(app).is_some_and(|release| !release.settings.reads_platform_files),
+        ..new
+    }
+}
+
+fn history_of_new_app(state: &State) -> History {
+    let is_below_level_7 = state.feature_level() < level::BUILD_PLANS;
+    History {
+        ignores_platform_files: state.feature_level() < level::PLATFORM_FILES,
+        is_below_level_7,
+        keeps_former_defaults: is_below_level_7,
+        most_memory: state.hosts_that_belong().map(|host| host.capacity.memory).max(),
+        now: Some(pontoon_kit::clock::unix_millis()),
+        ..History::default()
     }
 }
 

@@ -110,8 +110,10 @@ impl Builder {
         let source = BlobRef { digest: wanted.source, size };
         let history = history(state, app);
         let reads_platform_files = !history.ignores_platform_files;
+        let has_framework_defaults = !history.keeps_former_defaults;
         let (files, mut detected) = examine(self.store.path(&source.digest), history).await?;
         detected.settings.reads_platform_files = reads_platform_files;
+        detected.settings.has_framework_defaults = has_framework_defaults;
         add_wishes(&mut detected, wanted)?;
         fit_to_cluster(state, &mut detected)?;
         variables::check(state, app, &detected.manifest, wanted.preview.as_ref())?;
@@ -156,6 +158,12 @@ fn fit_to_cluster(state: &State, detected: &mut Detected) -> ApiResult<()> {
         check_no_own_steps(detected)?;
     } else {
         detected.settings.required_env = variables::required(&detected.manifest);
+        // A promotion brings the build along.
+        detected.settings.required_env.retain(|name| Some(name.as_str()) != detected.plan.build_secret());
+        detected.settings.build_env.extend(detected.plan.variables());
+    }
+    if level >= level::BUILD_PLANS {
+        detected.settings.built_in = detected.plan.built_in.clone();
     }
     if level >= level::DATA_FOLDERS {
         detected.settings.data_folders = detected.data_folders.take();

@@ -51,7 +51,7 @@ mod tests {
                 measured: None,
                 owner: None,
                 based_on: None,
-keeps_data: false,
+                keeps_data: false,
             };
             stop(&state, &update, &Advance::Begin(Vec::new()), unkept).is_some()
         };

@@ -93,6 +93,12 @@ pub struct Release {
     /// Whether files such as `fly.toml` and `bin/post_compile` count. They do not for apps that an earlier version has deployed.
     #[serde(default)]
     pub reads_platform_files: bool,
+    /// Whether the app gets the defaults of its framework. One that version 1.0 or earlier has deployed does not.
+    #[serde(default)]
+    pub has_framework_defaults: bool,
+    /// What it was built with, as in `Node.js 24.16.0 from node:24-slim`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub toolchains: Vec<String>,
     /// For people: how it differs from the release before, if that is still kept. It never has the value of a variable.
     #[serde(default)]
     pub changes: Vec<String>,

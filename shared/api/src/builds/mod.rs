@@ -89,6 +89,9 @@ pub struct Source {
     pub processes: BTreeMap<ProcessName, String>,
     /// How the language was detected, for example `requirements.txt`.
     pub because: String,
+    /// How it is built, and what it gets for its framework. One line each, as in `install: npm ci`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub plan: Vec<String>,
     /// The folder that all files were in. It was left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub top_folder: Option<String>,

@@ -148,8 +148,10 @@ pub struct BuildSection {
     pub command: Option<String>,
     /// Whether `bin/pre_compile` and `bin/post_compile` run.
     pub hooks: Option<bool>,
-    /// Whether the `package.json` of a Python app is built.
+    /// Whether the `package.json` of an app in another language is built.
     pub assets: Option<bool>,
+    /// Whether a release leaves out what its commands do not need: development packages, or all but the build's output.
+    pub prune: Option<bool>,
     /// Extra Debian packages, in the build and in the servos.
     pub packages: Vec<String>,
     /// A label, such as a date. When it changes, hosts install `packages` anew, or pull the images of a Dockerfile.

@@ -155,6 +155,15 @@ pub struct ReleaseSettings {
     /// Only of releases that run an image from a registry.
     #[since(6)]
     pub image_tag: Option<crate::ImageTag>,
+    /// Not set for apps that went live before there were any: they could change what these do.
+    #[since(7)]
+    pub has_framework_defaults: bool,
+    /// As [`crate::BuildReport::toolchains`].
+    #[since(7)]
+    pub toolchains: Vec<String>,
+    /// The variables whose values are in the built files. A last `*` stands for any rest of the name.
+    #[since(7)]
+    pub built_in: BTreeSet<String>,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the

@@ -95,6 +95,19 @@ pub struct BuildFacts {
     pub parts: Vec<BlobRef>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageFacts>,
+    /// Only if [`BuildSpec::wants_report`](crate::BuildSpec::wants_report).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub report: Option<BuildReport>,
+}
+
+/// What a build script has observed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BuildReport {
+    /// For people: exact versions and their origins, as in `Node.js 24.16.0 from node:24-slim`.
+    pub toolchains: Vec<String>,
+    /// The app's variables whose values it has found in the built files.
+    pub built_in: Vec<String>,
 }
 
 /// What an image declares.

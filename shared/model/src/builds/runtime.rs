@@ -19,10 +19,14 @@ impl Runtime {
     pub const COMMAND: &str = "PONTOON_COMMAND";
     /// Set for a build that runs `bin/pre_compile` and `bin/post_compile`.
     pub const HOOKS: &str = "PONTOON_HOOKS";
-    /// The build variable with the version of Node.js that a Python app is built with.
+    /// The build variable with the version of Node.js that an app in another language is built with.
     pub const NODE: &str = "PONTOON_NODE";
     /// Set for the build of a Python app whose `package.json` is built.
     pub const ASSETS: &str = "PONTOON_ASSETS";
+    /// Set for a build whose variables have its plan (images/README.md).
+    pub const PLANNED: &str = "PONTOON_PLANNED";
+    /// The build variable with the folder of the `package.json` whose packages are installed.
+    pub const PACKAGES: &str = "PONTOON_PACKAGES";
     /// The path of the Dockerfile that is generated for a service of a compose file.
     pub const COMPOSE_DOCKERFILE: &str = "pontoon.Dockerfile";
 
@@ -43,13 +47,18 @@ impl Runtime {
         }
     }
 
+    /// With Node.js in its build image: `go-1.26,+node-24`. Only agents use this form.
+    pub fn with_node(&self, version: &str) -> Self {
+        Self(format!("{},+node-{version}", self.0))
+    }
+
     /// The label of [`Self::refreshed`].
     pub fn refresh(&self) -> Option<&str> {
         self.0.split_once(",@").map(|(_, label)| label)
     }
 
     pub fn packages(&self) -> impl Iterator<Item = &str> {
-        self.0.split(',').skip(1).filter(|part| !part.starts_with('@'))
+        self.0.split(',').skip(1).filter(|part| !part.starts_with(['@', '+']))
     }
 
     /// The name without packages.

@@ -16,6 +16,9 @@ pub enum DatabaseVariables {
     Spring,
     /// A further database of a Rails app, such as `cache`. It is on the same server, and Rails creates it.
     Rails(String),
+    /// Heroku's for Java. From feature level 7 on, like the next.
+    Jdbc,
+    Quarkus,
 }
 
 /// The URL of an attached service.
@@ -24,6 +27,7 @@ struct Url<'a> {
     is_postgres: bool,
     user: &'a str,
     password: String,
+    escaped_password: &'a str,
     host: &'a str,
     port: &'a str,
     database: &'a str,
@@ -34,10 +38,11 @@ impl<'a> Url<'a> {
     fn parse(whole: &'a str) -> Option<Self> {
         let (scheme, rest) = whole.split_once("://").filter(|_| !whole.contains(['?', '#']))?;
         let ((login, rest), is_postgres) = (rest.split_once('@')?, ["postgresql", "postgres"].contains(&scheme));
-        let ((user, password), (server, database)) = (login.split_once(':')?, rest.split_once('/')?);
+        let ((user, escaped_password), (server, database)) = (login.split_once(':')?, rest.split_once('/')?);
         let (host, port) = server.split_once(':').filter(|(host, _)| host.ends_with(Link::SUFFIX))?;
-        let password = unescaped(password).filter(|_| !user.contains('%') && !database.contains('%'))?;
-        (is_postgres || scheme == "mysql").then_some(Self { whole, is_postgres, user, password, host, port, database })
+        let password = unescaped(escaped_password).filter(|_| !user.contains('%') && !database.contains('%'))?;
+        let url = Self { whole, is_postgres, user, password, escaped_password, host, port, database };
+        (is_postgres || scheme == "mysql").then_some(url)
     }
 }
 
@@ -55,6 +60,18 @@ fn unescaped(text: &str) -> Option<String> {
 
 impl DatabaseVariables {
     pub const URL: &str = "DATABASE_URL";
+
+    /// For people.
+    pub fn names(&self) -> String {
+        match self {
+            Self::Libpq => "PG*".into(),
+            Self::Laravel => "DB_URL".into(),
+            Self::Spring => "SPRING_DATASOURCE_*".into(),
+            Self::Rails(name) => format!("{}_{}", name.to_ascii_uppercase(), Self::URL),
+            Self::Jdbc => "JDBC_DATABASE_*".into(),
+            Self::Quarkus => "QUARKUS_DATASOURCE_*".into(),
+        }
+    }
 
     pub fn add(all: &BTreeSet<Self>, env: &mut BTreeMap<String, String>) {
         let Some(text) = env.get(Self::URL).cloned() else { return };
@@ -74,7 +91,8 @@ impl DatabaseVariables {
     }
 
     fn of(&self, url: &Url<'_>) -> Vec<(String, String)> {
-        let &Url { whole, is_postgres, user, ref password, host, port, database } = url;
+        let &Url { whole, is_postgres, user, ref password, escaped_password, host, port, database } = url;
+        let jdbc = format!("jdbc:{}://{host}:{port}/{database}", if is_postgres { "postgresql" } else { "mysql" });
         let named =
             |pairs: &[(&str, &str)]| pairs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
         match self {
@@ -89,19 +107,23 @@ impl DatabaseVariables {
             Self::Laravel => {
                 named(&[("DB_URL", whole), ("DB_CONNECTION", if is_postgres { "pgsql" } else { "mysql" })])
             }
-            Self::Spring => {
-                let url =
-                    format!("jdbc:{}://{host}:{port}/{database}", if is_postgres { "postgresql" } else { "mysql" });
-                named(&[
-                    ("SPRING_DATASOURCE_URL", &url),
-                    ("SPRING_DATASOURCE_USERNAME", user),
-                    ("SPRING_DATASOURCE_PASSWORD", password),
-                ])
-            }
+            Self::Spring => named(&[
+                ("SPRING_DATASOURCE_URL", &jdbc),
+                ("SPRING_DATASOURCE_USERNAME", user),
+                ("SPRING_DATASOURCE_PASSWORD", password),
+            ]),
+            Self::Jdbc => named(&[
+                ("JDBC_DATABASE_URL", &format!("{jdbc}?user={user}&password={escaped_password}")),
+                ("JDBC_DATABASE_USERNAME", user),
+                ("JDBC_DATABASE_PASSWORD", password),
+            ]),
+            Self::Quarkus => named(&[
+                ("QUARKUS_DATASOURCE_JDBC_URL", &jdbc),
+                ("QUARKUS_DATASOURCE_USERNAME", user),
+                ("QUARKUS_DATASOURCE_PASSWORD", password),
+            ]),
             Self::Rails(_) if !is_postgres => Vec::new(),
-            Self::Rails(name) => {
-                named(&[(&format!("{}_{}", name.to_ascii_uppercase(), Self::URL), &format!("{whole}_{name}"))])
-            }
+            Self::Rails(name) => named(&[(&self.names(), &format!("{whole}_{name}"))]),
         }
     }
 }

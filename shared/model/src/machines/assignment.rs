@@ -244,6 +244,12 @@ pub struct BuildSpec {
     /// If the Dockerfile names this tag and the build does not pull, it gets this digest, whichever the host has for the tag.
     #[since(6)]
     pub pinned: Option<crate::ImageTag>,
+    /// Whether the controllers can store [`crate::BuildFacts::report`].
+    #[since(7)]
+    pub wants_report: bool,
+    /// The bundle of the live release, whose hashed assets the new one keeps.
+    #[since(7)]
+    pub previous: Option<BlobRef>,
 }
 
 impl BuildSpec {
@@ -269,6 +275,8 @@ impl BuildSpec {
             splits_layers: false,
             reports_tag: false,
             pinned: None,
+            wants_report: false,
+            previous: None,
             wall: None,
         }
     }

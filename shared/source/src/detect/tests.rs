@@ -351,7 +351,7 @@ fn the_error_names_what_was_looked_for() {
         ("broken package.json", &[("package.json", "{")], &["package.json is not"]),
         ("Staticfile with a command", &[("Staticfile", "root: a; b")], &["Staticfile", "letters, digits"]),
         ("Cloud Native Buildpacks", &[("project.toml", "")], &["project.toml", "Dockerfile", ".buildpacks"]),
-        ("C#", &[("Shop.csproj", "")], &["Shop.csproj", "C#", "Dockerfile", ".buildpacks"]),
+        ("C#", &[("A.csproj", ""), ("B.csproj", "")], &["A.csproj, B.csproj", "dotnet publish"]),
         ("static without index", &[("pontoon.toml", "[build]\nruntime = \"static\"")], &["public/index.html"]),
         ("static root missing", &[("pontoon.toml", "[static]\nroot = \"out\"")], &["\"out\"", "no such folder"]),
         (

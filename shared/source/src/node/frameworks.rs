@@ -125,7 +125,7 @@ pub(super) fn of(package: &Package, files: &Inspection) -> Option<Framework> {
 }
 
 /// Whether one of the configuration files has a setting, written without blanks and quotes.
-fn is_set(files: &Inspection, names: &[&str], setting: &str) -> bool {
+pub(super) fn is_set(files: &Inspection, names: &[&str], setting: &str) -> bool {
     let code = names.iter().find_map(|name| files.text(name)).unwrap_or_default();
     let lines = code.lines().map(str::trim_start).filter(|line| !line.starts_with("//"));
     let plain: String = lines.flat_map(str::chars).filter(|c| !c.is_whitespace() && !"'\"`".contains(*c)).collect();

@@ -10,61 +10,81 @@ use super::super::inspect::Inspection;
 /// How many scripts may call each other in a row; more is a loop.
 const MAX_CALLS: u8 = 5;
 
-pub(super) struct Package(Value);
+pub(crate) struct Package(Value);
 
 impl Package {
     /// That of the source; an empty one if it has none.
-    pub(super) fn of(files: &Inspection) -> Result<Self, SourceError> {
+    pub(crate) fn of(files: &Inspection) -> Result<Self, SourceError> {
         Self::at(files, "package.json")
     }
 
-    pub(super) fn at(files: &Inspection, path: &str) -> Result<Self, SourceError> {
+    pub(crate) fn at(files: &Inspection, path: &str) -> Result<Self, SourceError> {
         serde_json::from_str(files.text(path).unwrap_or("{}"))
             .map(Self)
             .map_err(|error| SourceError::Bad(format!("{path} is not valid: {error}")))
     }
 
-    pub(super) fn scripts(&self) -> BTreeMap<String, String> {
+    pub(crate) fn scripts(&self) -> BTreeMap<String, String> {
         let all = self.0["scripts"].as_object().into_iter().flatten();
         all.filter_map(|(name, line)| Some((name.clone(), line.as_str()?.to_owned()))).collect()
     }
 
-    pub(super) fn main(&self) -> Option<&str> {
+    pub(crate) fn main(&self) -> Option<&str> {
         self.0["main"].as_str()
     }
 
-    pub(super) fn node_version(&self) -> Option<&str> {
-        self.0["engines"]["node"].as_str()
+    /// The versions of Node.js or of a package manager that it works with.
+    pub(crate) fn engine(&self, name: &str) -> Option<&str> {
+        self.0["engines"][name].as_str()
+    }
+
+    /// The package manager that it names, perhaps with a version.
+    pub(crate) fn manager(&self) -> Option<(&str, Option<&str>)> {
+        if let Some(named) = self.0["packageManager"].as_str().filter(|named| !named.is_empty()) {
+            // npm checks what it downloads, so the checksum behind the version is not needed.
+            let named = named.split('+').next()?;
+            return Some(named.split_once('@').map_or((named, None), |(name, version)| (name, Some(version))));
+        }
+        let named = &self.0["devEngines"]["packageManager"];
+        let first = named.get(0).unwrap_or(named);
+        Some((first["name"].as_str()?, first["version"].as_str()))
+    }
+
+    /// Of all kinds, each with its version or its place.
+    pub(crate) fn dependencies(&self) -> impl Iterator<Item = (&str, &str)> {
+        let kinds = ["dependencies", "devDependencies", "optionalDependencies"];
+        let all = kinds.into_iter().filter_map(|kind| self.0[kind].as_object()).flatten();
+        all.map(|(name, from)| (name.as_str(), from.as_str().unwrap_or_default()))
     }
 
     /// Whether the project uses a package, at run time or to develop.
-    pub(super) fn has(&self, package: &str) -> bool {
+    pub(crate) fn has(&self, package: &str) -> bool {
         ["dependencies", "devDependencies"].iter().any(|kind| self.0[kind].get(package).is_some())
     }
 
-    pub(super) fn has_workspaces(&self) -> bool {
+    pub(crate) fn has_workspaces(&self) -> bool {
         let workspaces = &self.0["workspaces"];
         workspaces.as_array().is_some_and(|folders| !folders.is_empty()) || workspaces.is_object()
     }
 
-    pub(super) fn script(&self, name: &str) -> Option<&str> {
+    pub(crate) fn script(&self, name: &str) -> Option<&str> {
         self.0["scripts"][name].as_str().map(str::trim).filter(|line| !line.is_empty())
     }
 
     /// The first script whose name begins with `prefix`.
-    pub(super) fn script_like(&self, prefix: &str) -> Option<&str> {
+    pub(crate) fn script_like(&self, prefix: &str) -> Option<&str> {
         let names = self.0["scripts"].as_object()?.keys();
         names.filter(|name| name.starts_with(prefix)).find_map(|name| self.script(name))
     }
 
     /// Whether a script builds the project.
-    pub(super) fn builds(&self) -> bool {
+    pub(crate) fn builds(&self) -> bool {
         ["heroku-postbuild", "build"].iter().any(|name| self.script(name).is_some())
     }
 
     /// What `npm start` runs, without npm. npm would stay, with a shell between it and the app: it passes SIGTERM to the shell,
     /// which ends and tells the app nothing.
-    pub(super) fn start(&self) -> Option<String> {
+    pub(crate) fn start(&self) -> Option<String> {
         let line = self.line("start", MAX_CALLS)?;
         if self.script("heroku-postbuild").is_some() {
             return Some(line);

@@ -6,7 +6,13 @@ use pontoon_model::ProcessName;
 use crate::procfile::Commands;
 use crate::{Inspection, Note, go, listed};
 
-pub(super) fn notes(files: &Inspection, manifest: &Manifest, language: &str, commands: &Commands) -> Vec<Note> {
+pub(super) fn notes(
+    files: &Inspection,
+    manifest: &Manifest,
+    language: &str,
+    commands: &Commands,
+    plan: &crate::Plan,
+) -> Vec<Note> {
     let mut notes = Vec::from_iter(other_dockerfile(files, manifest));
     if language == "node" {
         notes.extend(vite_base(files));
@@ -14,8 +20,8 @@ pub(super) fn notes(files: &Inspection, manifest: &Manifest, language: &str, com
     if language == "go" {
         let is_generated =
             |path: &&str| path.strip_suffix(".templ").is_some_and(|name| !files.has_file(&format!("{name}_templ.go")));
-        let missing =
-            files.missing_embedded().map(|path| format!("the code embeds {path}, which is not in the source"));
+        let embedded = if plan.builds_front_end() { None } else { files.missing_embedded() };
+        let missing = embedded.map(|path| format!("the code embeds {path}, which is not in the source"));
         let missing = missing
             .or_else(|| Some(format!("the Go code of {} is not in the source", files.paths().find(is_generated)?)));
         notes.extend(missing.filter(|_| manifest.build.command.is_none()).map(|what| {

@@ -134,11 +134,9 @@ impl<'a> Draft<'a> {
     /// `version` may have more parts than ours, as in `3.11.9`.
     pub(super) fn runtime(&mut self, language: &str, version: Option<&str>) {
         let label = version.map(|version| {
-            let fits = |known: &runtimes::Known| {
-                known.language == language && format!("{version}.").starts_with(&format!("{}.", known.version))
-            };
             // One that we do not have is refused with the manifest.
-            runtimes::all().find(fits).map_or_else(|| format!("{language}-{version}"), |known| known.label())
+            runtimes::with_version(language, version)
+                .map_or_else(|| format!("{language}-{version}"), |known| known.label())
         });
         self.set(&["build", "runtime"], Some(label.unwrap_or_else(|| language.to_owned())));
     }

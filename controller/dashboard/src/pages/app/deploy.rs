@@ -134,6 +134,7 @@ impl Setup {
             dl.facts {
                 (fact("Runtime", &source.runtime))
                 (fact("Detected by", &source.because))
+                @if !source.plan.is_empty() { (fact("Plan", html! { @for line in &source.plan { div { (line) } } })) }
                 (fact("Files", source.files))
                 @for (process, command) in source.processes.iter().filter(|one| !one.1.is_empty()) { (fact(&format!("Process {process}"), html! { code { (command) } })) }
             }

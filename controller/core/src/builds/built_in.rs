@@ -1,0 +1,47 @@
+//! Variables whose values a build has written into its files, so that a new value needs a new build.
+
+use std::collections::BTreeSet;
+
+use pontoon_model::{Release, ReleaseReason};
+
+use crate::state::State;
+
+/// Only bundlers read these. They also count for releases that have no list.
+const ALWAYS: [&str; 4] = ["NEXT_PUBLIC_*", "REACT_APP_*", "VITE_*", "VUE_APP_*"];
+
+fn is_built_in(release: &Release, name: &str) -> bool {
+    let settings = &release.settings;
+    let is_image = settings.builder_of(release.language).is_image();
+    let always = if is_image || settings.build_without_variables { &[][..] } else { &ALWAYS };
+    let mut patterns = settings.built_in.iter().map(String::as_str).chain(always.iter().copied());
+    patterns.any(|pattern| pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start)))
+}
+
+/// Those whose value in the release is not the one that it was built with.
+fn outdated<'a>(state: &'a State, release: &'a Release) -> BTreeSet<&'a str> {
+    let same_files = state.releases(&release.app).filter(|other| other.bundle == release.bundle);
+    let same_files = Vec::from_iter(same_files.filter(|other| other.number <= release.number));
+    let built = same_files.iter().rfind(|other| matches!(other.reason, ReleaseReason::Deploy { .. }));
+    let Some(built) = built.or(same_files.first()) else { return BTreeSet::new() };
+    // Sealed values of two apps cannot be compared.
+    let is_of_other_app = release.settings.promoted_from.is_some();
+    let names = release.env.keys().chain(built.env.keys()).map(String::as_str);
+    let differing = names.filter(|name| is_of_other_app || release.env.get(*name) != built.env.get(*name));
+    differing.filter(|name| is_built_in(release, name)).collect()
+}
+
+pub fn warning(state: &State, release: &Release) -> Option<String> {
+    let (app, names) = (&release.app, Vec::from_iter(outdated(state, release)).join(", "));
+    if names.is_empty() {
+        return None;
+    }
+    let problem = match &release.settings.promoted_from {
+        Some((from, _)) => format!("the built files have {names} as {from} had it"),
+        None => format!("the change of {names} has no effect on the built files yet"),
+    };
+    let next_step = match state.git_of(app) {
+        Some(_) => "push a commit".to_owned(),
+        None => format!("run `pontoon deploy --app {app}` in its folder"),
+    };
+    Some(format!("{problem}. To build them again, {next_step}"))
+}

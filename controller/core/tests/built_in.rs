@@ -1,0 +1,56 @@
+//! What a build gets from the live release, and what its release knows of the build.
+
+use pontoon_core::builds::built_in;
+use pontoon_core::command::*;
+use pontoon_core::{Reply, view};
+use pontoon_model::*;
+
+use crate::accounts::name;
+use crate::common::{World, assignment};
+use crate::data_folders::{blob, queue, world};
+
+/// Its plan names `PUBLIC_*`, and it finds the value of `API` in its files.
+fn deploy(world: &mut World) -> BuildSpec {
+    let settings = ReleaseSettings { built_in: ["PUBLIC_*".into()].into(), ..ReleaseSettings::default() };
+    let Ok(Reply::Build(build)) = queue(world, &settings, None) else { panic!("no build") };
+    world.settle();
+    let spec = assignment(&world.state, &name("a")).builds.remove(0);
+    assert!(spec.previous.is_none_or(|bundle| view::needs_blob(&world.state, &name("a"), &bundle.digest)));
+    let report = Some(BuildReport { toolchains: vec!["Node.js 24.1.0".into()], built_in: vec!["API".into()] });
+    let (outcome, facts) = (BuildOutcome::Succeeded { bundle: blob() }, BuildFacts { report, ..Default::default() });
+    world.apply(EndBuild { host: name("a"), build, outcome, facts }).unwrap();
+    world.converge();
+    spec
+}
+
+fn warning(world: &World) -> Option<String> {
+    built_in::warning(&world.state, world.state.live_release(&name("shop")).unwrap())
+}
+
+#[test]
+fn a_changed_variable_in_the_built_files_is_named_until_the_next_build() {
+    let mut world = world();
+    deploy(&mut world);
+    for variable in ["API", "PUBLIC_URL", "VITE_KEY", "API_TOKEN"] {
+        world
+            .apply(ChangeEnv { app: name("shop"), set: [(variable.into(), "new".into())].into(), unset: vec![] })
+            .unwrap();
+        world.converge();
+    }
+    assert!(warning(&world).unwrap().starts_with("the change of API, PUBLIC_URL, VITE_KEY has no effect"));
+    deploy(&mut world);
+    assert_eq!(warning(&world), None);
+    world.apply(ChangeEnv { app: name("shop"), set: [].into(), unset: vec!["API".into()] }).unwrap();
+    world.converge();
+    assert!(warning(&world).unwrap().contains("pontoon deploy --app shop"));
+}
+
+#[test]
+fn a_build_knows_the_domain_and_the_live_bundle() {
+    let mut world = world();
+    assert_eq!(deploy(&mut world).previous, None);
+    world.apply(AddDomain::new(name("shop"), name("shop.example.org"))).unwrap();
+    let spec = deploy(&mut world);
+    assert_eq!((spec.previous, spec.env[ServoSpec::DOMAIN].as_str()), (Some(blob()), "shop.example.org"));
+    assert_eq!(world.state.live_release(&name("shop")).unwrap().settings.toolchains, ["Node.js 24.1.0"]);
+}

@@ -1,0 +1,96 @@
+# shellcheck shell=bash
+# Gets a language from its makers' image, or else from conda-forge. Sourced by build.sh.
+#
+# The result is a folder for a Dockerfile to copy, in which the file `origin` says where it is from. If the folder is
+# empty, the Dockerfile installs the language itself.
+
+readonly conda_seconds=900
+: "${docker:?}" "${work:?}" "${official_pull_seconds:?}"
+
+# Prints the makers' image and the folder in it; nothing if this kind of image needs no toolchain.
+makers_image() { # run|build RUNTIME VERSION
+    case $1-$2 in
+        run-node-*) echo "node:$3-slim /usr/local" ;;
+        build-go-*) echo "golang:$3-alpine /usr/local/go" ;;
+        build-rust-*) echo "rust:$3-slim /usr/local/rustup/toolchains" ;;
+        run-java-*) echo "eclipse-temurin:$3-jre /opt/java/openjdk" ;;
+        build-java-*) echo "eclipse-temurin:$3-jdk /opt/java/openjdk" ;;
+        run-dotnet-*) echo "dotnet/aspnet:$3 /usr/share/dotnet" ;;
+        build-dotnet-*) echo "dotnet/sdk:$3 /usr/share/dotnet" ;;
+    esac
+}
+
+# Prints nothing where the Dockerfile has a fallback of its own.
+conda_package() { # run|build RUNTIME VERSION
+    case $1-$2 in
+        run-node-*) echo "nodejs=$3" ;;
+        *-java-17 | *-java-21 | *-java-25) ;;
+        *-java-*) echo "openjdk=$3" ;;
+        run-dotnet-*) echo "dotnet-aspnetcore=$3" ;;
+        build-dotnet-*) echo "dotnet=$3" ;;
+    esac
+}
+
+# Prints the name to pull. False for .NET without a registry: on Docker Hub, its names are not its makers'.
+in_registry() { # IMAGE
+    local registry=${PONTOON_IMAGE_REGISTRY-}
+    if [[ $1 = dotnet/* ]]; then
+        registry=${PONTOON_DOTNET_REGISTRY-}
+        [ -n "$registry" ] || return 1
+    fi
+    echo "${registry:+$registry/}$1"
+}
+
+# Always asks for the newest patch, but makes do with the image that is here.
+pull() { # IMAGE LOG
+    say "pulling $1"
+    timeout "$official_pull_seconds" "$docker" pull --quiet "$1" >"$2" 2>&1 ||
+        "$docker" image inspect "$1" >/dev/null 2>&1
+}
+
+copy_from_image() { # IMAGE FOLDER TO
+    local container status=0
+    container=$("$docker" create "$1" true)
+    "$docker" cp "$container:$2" "$3" >/dev/null || status=$?
+    "$docker" rm --volumes "$container" >/dev/null
+    [ $status = 0 ] || die "could not copy $2 out of the image $1"
+    echo "$1" >"$3/origin"
+}
+
+copy_from_conda_forge() { # PACKAGE FOLDER_IN_IMAGE TO
+    local home=${HOME:-$work} prefix=$3.conda
+    # The agent's systemd unit hides the home folder.
+    [ -w "$home" ] || home=$work
+    quietly "installing $1 from conda-forge" env HOME="$home" timeout $conda_seconds micromamba create --yes --quiet \
+        --always-copy --override-channels --channel conda-forge --prefix "$prefix" --relocate-prefix "$2" "$1"
+    case $1 in
+        # The rest is libraries that Debian has, too.
+        dotnet*) mv "$prefix/lib/dotnet" "$3" ;;
+        *) mv "$prefix" "$3" ;;
+    esac
+    rm -rf "$prefix" "$3"/{conda-meta,share/doc,share/man,lib/*.a,lib/lib?*san.so*}
+    echo conda-forge >"$3/origin"
+}
+
+put_toolchain() { # run|build RUNTIME VERSION TO
+    local image folder package log=$4.log target=/opt/${2%%-*}
+    read -r image folder < <(makers_image "$@") || { mkdir "$4"; return; }
+    package=$(conda_package "$@")
+    [ "$1-$target" != build-/opt/java ] || target=/opt/jdk
+    echo "PONTOON_DOTNET_REGISTRY does not name its registry" >"$log"
+    if image=$(in_registry "$image") && pull "$image" "$log"; then
+        copy_from_image "$image" "$folder" "$4"
+    elif [ -z "$package" ]; then
+        say "the makers' image of $2 cannot be pulled; doing without a registry"
+        mkdir "$4"
+    elif command -v micromamba >/dev/null; then
+        say "the makers' image of $2 cannot be pulled; falling back to conda-forge"
+        copy_from_conda_forge "$package" "$target" "$4"
+    else
+        die "the makers' image of $2 cannot be pulled ($(tail -n 1 "$log")). Let this host reach its registry, or" \
+            "install micromamba to take $2 from conda-forge"
+    fi
+    # Other programs would hide Debian's.
+    [[ $2 != node-* ]] || find "$4/bin" -mindepth 1 ! -name node ! -name npm ! -name npx ! -name corepack -delete
+    chmod -R a+rX "$4"
+}

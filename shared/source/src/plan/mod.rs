@@ -1,0 +1,161 @@
+//! How a source is built. The scripts in `images/` get it as variables, and decide none of it again (decision 0063).
+
+pub(crate) mod defaults;
+mod front_end;
+mod manager;
+mod packages;
+mod shipping;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use pontoon_api::builds::runtimes::Known;
+use pontoon_api::manifest::Manifest;
+use pontoon_model::Runtime;
+
+use self::defaults::Defaults;
+use self::front_end::Node;
+use self::packages::Packages;
+use self::shipping::Shipping;
+use crate::procfile::Commands;
+use crate::{History, Inspection, Note, SourceError, dotnet, go, java, own_image};
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Plan {
+    pub(crate) defaults: Option<Defaults>,
+    node: Option<Node>,
+    packages: Option<Packages>,
+    compile: Option<Compile>,
+    shipping: Shipping,
+    /// As [`pontoon_model::ReleaseSettings::built_in`].
+    pub built_in: BTreeSet<String>,
+    has_script: bool,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+enum Compile {
+    Command(String),
+    GoPackages(Vec<String>),
+}
+
+/// What detection has found so far.
+pub(crate) struct App<'a> {
+    pub files: &'a Inspection,
+    pub manifest: &'a Manifest,
+    pub history: &'a History,
+    pub runtime: Known,
+    pub commands: &'a Commands,
+    /// As in [`crate::languages::Web`].
+    pub is_site: bool,
+    pub default_build: Option<&'a str>,
+}
+
+impl Plan {
+    pub(crate) fn new(app: &App<'_>, notes: &mut Vec<Note>) -> Result<Self, SourceError> {
+        let (node, packages) = front_end::of(app, notes)?;
+        let defaults = Defaults::of(app, notes);
+        let compile = match app.runtime.language {
+            _ if app.manifest.build.command.is_some() => None,
+            "go" => Some(Compile::GoPackages(go::packages(app.files))),
+            "java" => java::compile(app.files)?.map(Compile::Command),
+            "dotnet" => Some(Compile::Command(dotnet::compile(app.files)?)),
+            _ => None,
+        };
+        let built_in = match app.runtime.language {
+            _ if app.manifest.build.variables == Some(false) => BTreeSet::new(),
+            "dockerfile" => own_image::arguments(app.files, app.manifest),
+            // Nothing else reads the variables of a site.
+            _ if app.is_site => ["*".to_owned()].into(),
+            _ => defaults.iter().filter_map(|found| found.framework.built_in).map(str::to_owned).collect(),
+        };
+        let (shipping, has_script) = (Shipping::of(app, packages.as_ref()), has_plan(app.runtime.language));
+        Ok(Self { defaults, node, packages, compile, shipping, built_in, has_script })
+    }
+
+    /// The command that starts what ships, if that is not the detected one.
+    pub(crate) fn web(&self) -> Option<&'static str> {
+        self.shipping.web()
+    }
+
+    pub(crate) fn builds_front_end(&self) -> bool {
+        self.packages.is_some()
+    }
+
+    /// The variable that is generated for the builds of the app.
+    pub fn build_secret(&self) -> Option<&'static str> {
+        self.defaults.as_ref()?.build_secret
+    }
+
+    /// For the build script; images/README.md lists them.
+    pub fn variables(&self) -> BTreeMap<String, String> {
+        if !self.has_script {
+            return BTreeMap::new();
+        }
+        let mut all = vec![(Runtime::PLANNED, "1".to_owned())];
+        all.extend(self.node.iter().flat_map(Node::variables));
+        all.extend(self.packages.iter().flat_map(Packages::variables));
+        all.extend(self.compile.iter().map(|compile| match compile {
+            Compile::Command(command) => ("PONTOON_COMPILE", command.clone()),
+            Compile::GoPackages(packages) => ("PONTOON_PROGRAMS", packages.join("\n")),
+        }));
+        all.extend(self.shipping.variables());
+        all.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+
+    /// What the scripts of version 1.0 need for the front end of a Python app.
+    pub(crate) fn variables_of_level_6(&self) -> Vec<(&'static str, String)> {
+        let node = self.node.iter().map(|node| (Runtime::NODE, node.runtime.version.to_string()));
+        node.chain(self.packages.iter().map(|_| (Runtime::ASSETS, "1".to_owned()))).collect()
+    }
+
+    /// For people.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::from_iter(self.defaults.iter().flat_map(Defaults::lines));
+        let added = self.node.iter().filter(|node| node.is_added);
+        lines.extend(added.map(|node| format!("front end: built with {}", node.runtime.label())));
+        lines.extend(self.packages.iter().flat_map(Packages::lines));
+        lines.extend(self.compile.iter().map(|compile| match compile {
+            Compile::Command(command) => format!("compile: {command}"),
+            Compile::GoPackages(packages) => format!("compile: go build -o bin/ {}", packages.join(" ")),
+        }));
+        lines.extend(self.shipping.describe().map(|what| format!("release: {what}")));
+        if !self.built_in.is_empty() {
+            let names = Vec::from_iter(self.built_in.iter().map(|name| if name == "*" { "all" } else { name }));
+            lines.push(format!("variables that need a new build when they change: {}", crate::listed(&names)));
+        }
+        lines
+    }
+}
+
+fn has_plan(language: &str) -> bool {
+    ["node", "python", "php", "ruby", "go", "java", "rust", "dotnet"].contains(&language)
+}
+
+/// For a shell.
+pub(crate) fn quoted(word: &str) -> String {
+    // Only a zero byte cannot be quoted, and no command could have one.
+    shlex::try_quote(word).unwrap_or_default().into_owned()
+}
+
+/// Adds the plan to the variables of a build that a released version has queued, or that repeats one of its releases.
+pub fn complete_plan(source: &Path, runtime: &Runtime, env: &mut BTreeMap<String, String>) -> Result<(), SourceError> {
+    let language = runtime.name().split('-').next().unwrap_or_default();
+    let is_plain_python = language == "python" && !env.contains_key(Runtime::ASSETS);
+    if env.contains_key(Runtime::PLANNED) || !has_plan(language) || is_plain_python {
+        return Ok(());
+    }
+    let files = crate::inspect_file(source)?;
+    let detect = |ignores_platform_files| {
+        let (runtime, former) = (Some(runtime.clone()), History { keeps_former_defaults: true, ..History::default() });
+        crate::detect(&files, &History { runtime, is_below_level_7: true, ignores_platform_files, ..former })
+    };
+    let reads_platform_files = Runtime::has_own_steps(env);
+    let detected = detect(!reads_platform_files).or_else(|_| detect(reads_platform_files))?;
+    for (name, value) in detected.plan.variables() {
+        env.entry(name).or_insert(value);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

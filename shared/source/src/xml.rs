@@ -1,0 +1,22 @@
+//! Reads values from the XML files of Maven and .NET.
+
+use quick_xml::Reader;
+use quick_xml::events::Event;
+
+/// The texts of the elements and attributes with this name, as far as the document can be read: it may be cut off.
+pub(crate) fn values(document: &str, name: &str) -> Vec<String> {
+    let (mut reader, mut found, mut is_inside) = (Reader::from_str(document), Vec::new(), false);
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    loop {
+        match reader.read_event() {
+            Ok(Event::Start(element)) => {
+                is_inside = element.local_name().as_ref() == name.as_bytes();
+                found.extend(element.try_get_attribute(name).ok().flatten().map(|attribute| text(&attribute.value)));
+            }
+            Ok(Event::Text(content)) if is_inside => found.push(text(&content)),
+            Ok(Event::End(_)) => is_inside = false,
+            Ok(Event::Eof) | Err(_) => return found,
+            Ok(_) => {}
+        }
+    }
+}
