@@ -11,6 +11,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use pontoon_api::builds::source::{MAX_ENTRIES, MAX_IMAGE_PACKED, MAX_IMAGE_UNPACKED};
 use pontoon_source::compose::{Entry, FILES, Kind, Project, Selection, Settings, Tree, Values};
+use pontoon_source::ignore_rules::Scope;
 use tar::{Builder, EntryType, Header};
 use tempfile::NamedTempFile;
 
@@ -70,7 +71,7 @@ impl Tree for Disk {
         let walk =
             || ignore::WalkBuilder::new(folder).standard_filters(false).build().skip(1).take(MAX_ENTRIES as usize + 1);
         let listed = match selection {
-            Selection::Context => list::list(folder, &[]).map(|listed| listed.paths),
+            Selection::Context => list::list(folder, Scope::Everything, &[]).map(|listed| listed.paths),
             Selection::All => walk().map(|found| found.map(ignore::DirEntry::into_path)).collect(),
         };
         let mut paths = listed.with_context(|| format!("cannot list the files of {}", folder.display()))?;

@@ -42,8 +42,10 @@ pub enum PackError {
     Changed { path: PathBuf },
     #[error("cannot write the archive to {}: is there space left?", path.display())]
     Write { path: PathBuf, source: io::Error },
-    #[error("{} has no files to deploy (or all of them are ignored)", path.display())]
+    #[error("{} has no files to deploy: name the directory that holds the app's source", path.display())]
     Empty { path: PathBuf },
+    #[error("{} has no files to deploy: {file} leaves them out; correct its rules", path.display())]
+    AllIgnored { path: PathBuf, file: &'static str },
     #[error(
         "the source in {} is too large: {problem}. Add what the app does not need to {IGNORE_FILE}; \
          largest: {largest}", path.display()
@@ -81,8 +83,9 @@ pub fn pack_with(folder: &Path, manifest: Option<&Path>, limits: Limits) -> Resu
     if !folder.is_dir() {
         return Err(PackError::NotADirectory { path: folder.to_owned() });
     }
-    let listed = list::list(folder, &[pontoon_source::platforms::FLY_FILE]);
-    let list::Listed { paths: entries, installed, docker_ignored, warnings } =
+    let scope = list::docker_scope(folder, manifest);
+    let listed = list::list(folder, scope, &[pontoon_source::platforms::FLY_FILE]);
+    let list::Listed { paths: entries, installed, docker_ignored, docker_rules, warnings } =
         listed.map_err(|source| PackError::Walk { path: folder.to_owned(), source })?;
     check(folder, &entries, limits)?;
 
@@ -98,14 +101,19 @@ pub fn pack_with(folder: &Path, manifest: Option<&Path>, limits: Limits) -> Resu
     }
     let (files, left_out) = packed?;
     if files.is_empty() {
-        return Err(PackError::Empty { path: folder.to_owned() });
+        return Err(match list::emptied_by(folder, scope) {
+            Some(file) => PackError::AllIgnored { path: folder.to_owned(), file },
+            None => PackError::Empty { path: folder.to_owned() },
+        });
     }
     let ignored = list::left_out(folder, &entries);
     let secrets = list::secrets(folder, &entries).into_iter().map(Path::to_owned).collect();
     let [installed, docker_ignored] =
         [installed, docker_ignored].map(|paths| paths.iter().map(|path| below(folder, path).to_owned()).collect());
     let mut packed = Packed { file, size, files, left_out, installed, ignored, secrets, docker_ignored, warnings };
-    packed.warnings.extend(packed.settings_note());
+    if let Some(rules) = &docker_rules {
+        packed.warn_about(rules);
+    }
     Ok(packed)
 }
 

@@ -7,9 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use ignore::gitignore::Gitignore;
 use ignore::{DirEntry, WalkBuilder};
-use pontoon_source::ignore_rules::{MAX_RULES, leave_out, rules_of};
+use pontoon_source::ignore_rules::{DockerRules, MAX_RULES, Scope, rules_of};
 use pontoon_source::packed::{SEARCHED_BYTES, is_secret};
 
 use super::{DOCKER_IGNORE_FILE, IGNORE_FILE};
@@ -22,17 +21,19 @@ pub(crate) struct Listed {
     pub(crate) installed: Vec<PathBuf>,
     /// What only `.dockerignore` leaves out.
     pub(crate) docker_ignored: Vec<PathBuf>,
+    pub(crate) docker_rules: Option<DockerRules>,
     /// About ignore rules that cannot be read.
     pub(crate) warnings: Vec<String>,
 }
 
 /// Ignore rules come from `.gitignore` files, up to the root of the repository, and from `.pontoonignore`, or `.dockerignore` if there is
 /// none. Files that git tracks are packed even if `.gitignore` names them, and so are `settings` even if `.dockerignore` does.
-pub(crate) fn list(folder: &Path, settings: &'static [&str]) -> Result<Listed, ignore::Error> {
-    let mut listed = walk(folder, true, settings)?;
+/// `scope` says how much of `.dockerignore` counts.
+pub(crate) fn list(folder: &Path, scope: Scope, settings: &'static [&str]) -> Result<Listed, ignore::Error> {
+    let mut listed = walk(folder, true, scope, settings)?;
     let tracked = tracked_though_ignored(folder);
     if !tracked.is_empty() {
-        let wanted: BTreeSet<PathBuf> = walk(folder, false, settings)?.paths.into_iter().collect();
+        let wanted: BTreeSet<PathBuf> = walk(folder, false, scope, settings)?.paths.into_iter().collect();
         listed.paths.extend(tracked.into_iter().map(|path| folder.join(path)).filter(|path| wanted.contains(path)));
         listed.paths.sort();
         listed.paths.dedup();
@@ -43,7 +44,7 @@ pub(crate) fn list(folder: &Path, settings: &'static [&str]) -> Result<Listed, i
     Ok(listed)
 }
 
-fn walk(folder: &Path, git: bool, settings: &'static [&str]) -> Result<Listed, ignore::Error> {
+fn walk(folder: &Path, git: bool, scope: Scope, settings: &'static [&str]) -> Result<Listed, ignore::Error> {
     let in_repository = folder.canonicalize().is_ok_and(|path| path.ancestors().any(|path| path.join(".git").exists()));
     // Within a repository, the rules of parent folders apply too.
     let above = folder.canonicalize().ok().filter(|_| git && in_repository);
@@ -51,9 +52,9 @@ fn walk(folder: &Path, git: bool, settings: &'static [&str]) -> Result<Listed, i
     for checked in above.iter().flat_map(|path| path.ancestors().skip(1)).chain([folder]) {
         warnings.extend(check_rules(checked)?);
     }
-    let (docker, top) = (docker_rules(folder)?, folder.to_owned());
+    let (docker, top) = (docker_rules(folder, scope)?, folder.to_owned());
     let refused = Arc::new(OnceLock::new());
-    let listed = Arc::new(Mutex::new(Listed { warnings, ..Listed::default() }));
+    let listed = Arc::new(Mutex::new(Listed { warnings, docker_rules: docker.clone(), ..Listed::default() }));
     let (refuse, found) = (Arc::clone(&refused), Arc::clone(&listed));
     let walk = WalkBuilder::new(folder)
         .standard_filters(false)
@@ -143,21 +144,38 @@ fn unreadable(path: &Path) -> Option<String> {
     }
 }
 
-/// The rules of `.dockerignore` in the syntax of `.gitignore`: they are relative to the root of the directory.
-fn docker_rules(folder: &Path) -> Result<Option<Gitignore>, ignore::Error> {
+/// `manifest` takes the place of the folder's pontoon.toml. Packing reports what cannot be read.
+pub(super) fn docker_scope(folder: &Path, manifest: Option<&Path>) -> Scope {
+    let manifest = manifest.map_or_else(|| folder.join(crate::manifest::FILE), Path::to_owned);
+    let text = if manifest.is_file() { fs::read(manifest).unwrap_or_default() } else { Vec::new() };
+    let top = fs::read_dir(folder).into_iter().flatten().flatten();
+    let top = Vec::from_iter(top.map(|entry| entry.file_name().to_string_lossy().into_owned()));
+    Scope::of(&pontoon_kit::text::decode_lossy(&text), &top, &|path| folder.join(path).is_file())
+}
+
+/// The ignore file that has left a folder without files to pack, if any has.
+pub(super) fn emptied_by(folder: &Path, scope: Scope) -> Option<&'static str> {
+    let without_git = walk(folder, false, scope, &[]).ok()?;
+    if without_git.paths.iter().any(|path| path.is_file()) {
+        return Some(".gitignore");
+    }
+    [IGNORE_FILE, DOCKER_IGNORE_FILE].into_iter().find(|name| folder.join(name).is_file())
+}
+
+fn docker_rules(folder: &Path, scope: Scope) -> Result<Option<DockerRules>, ignore::Error> {
     let path = folder.join(DOCKER_IGNORE_FILE);
     if folder.join(IGNORE_FILE).exists() || !path.is_file() {
         return Ok(None);
     }
     let text = fs::read(&path).map_err(ignore::Error::from)?;
-    let rules = rules_of(&pontoon_kit::text::decode_lossy(&text), true);
+    let rules = DockerRules::parse(&pontoon_kit::text::decode_lossy(&text), scope);
     rules.map(Some).map_err(|error| ignore::Error::WithPath { path, err: error.into() })
 }
 
-fn is_left_out(rules: Option<&Gitignore>, folder: &Path, entry: &DirEntry) -> bool {
+fn is_left_out(rules: Option<&DockerRules>, folder: &Path, entry: &DirEntry) -> bool {
     let Some(rules) = rules.filter(|_| entry.depth() > 0) else { return false };
     let is_folder = entry.file_type().is_some_and(|kind| kind.is_dir());
-    leave_out(rules, entry.path().strip_prefix(folder).unwrap_or(entry.path()), is_folder)
+    rules.leave_out(entry.path().strip_prefix(folder).unwrap_or(entry.path()), is_folder)
 }
 
 /// Files in git's index that a rule ignores. Empty without git or outside a repository.

@@ -146,6 +146,7 @@ fn installed_packages_are_left_out_and_listed() {
 fn dockerignore_is_used_without_a_pontoonignore() {
     let folder = tree(&[
         (".dockerignore", "\u{feff}# all but\r\n*\r\n!src\r\n!*.json\r\n**/*.log\r\n"),
+        ("Dockerfile", ""),
         ("pontoon.toml", ""),
         ("package.json", ""),
         ("README.md", ""),
@@ -351,4 +352,21 @@ fn a_refusal_for_too_many_files_names_their_folder() {
     (0..30).for_each(|at| write(folder.path(), &[(&format!("var/cache/{at}"), "")]));
     let refusal = pack(folder.path(), Limits { entries: 10, ..Limits::default() }).unwrap_err().to_string();
     assert!(refusal.contains("largest: var/cache (31 files)"), "{refusal}");
+}
+
+#[test]
+fn without_a_dockerfile_a_dockerignore_keeps_only_private_files_out() {
+    let folder = tree(&[(".dockerignore", "*"), ("pom.xml", ""), ("src/A.java", ""), ("src/.env", "")]);
+    let packed = pack_all(folder.path());
+    assert_eq!(packed.files, [".dockerignore", "pom.xml", "src/A.java"].map(PathBuf::from));
+    assert!(packed.warnings.concat().contains("private: pom.xml, src/A.java"), "{:?}", packed.warnings);
+    assert!(packed.docker_note("java-21").unwrap().contains("leaves out src/.env"));
+}
+
+#[test]
+fn the_file_that_ignores_everything_is_named() {
+    for file in [".gitignore", IGNORE_FILE, DOCKER_IGNORE_FILE] {
+        let error = pack(tree(&[(file, "*"), ("index.html", "")]).path(), Limits::default()).unwrap_err();
+        assert!(error.to_string().contains(&format!("has no files to deploy: {file} leaves")), "{error}");
+    }
 }

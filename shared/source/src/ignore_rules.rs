@@ -1,9 +1,13 @@
 //! The files that say what is left out of a source.
 
+mod docker;
+
 use std::ffi::OsStr;
 use std::path::Path;
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
+
+pub use docker::{DockerRules, Scope};
 
 /// Ignore rules in addition to `.gitignore`. They take precedence, so that `!NAME` includes a file that git ignores.
 pub const IGNORE_FILE: &str = ".pontoonignore";

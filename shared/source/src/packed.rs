@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use tar::{EntryType, Header};
 use tempfile::NamedTempFile;
 
-use crate::ignore_rules::{DOCKER_IGNORE_FILE, IGNORE_FILE};
+use crate::ignore_rules::{DOCKER_IGNORE_FILE, DockerRules, IGNORE_FILE};
 use crate::platforms::is_platform_file;
 
 /// How many bytes of a file are searched for a private key: PEM has its label at the beginning.
@@ -39,8 +39,24 @@ impl Packed {
         Self { file, size, files, left_out, installed, ignored, secrets, docker_ignored, warnings: Vec::new() }
     }
 
+    /// Adds the warnings about what a `.dockerignore` has left out, and what it has not.
+    pub fn warn_about(&mut self, rules: &DockerRules) {
+        self.warnings.extend(self.settings_note());
+        let overruled = self.files.iter().filter(|file| rules.is_overruled(file));
+        let mut names = Vec::from_iter(overruled.map(|file| file.to_string_lossy()));
+        if names.is_empty() {
+            return;
+        }
+        names.sort_by_key(|name| (is_for_people(name), name.matches('/').count()));
+        self.warnings.push(format!(
+            "warning: no Dockerfile is built, so files that {DOCKER_IGNORE_FILE} names are uploaded unless they look \
+             private: {}. To choose what stays out, write a {IGNORE_FILE}, which replaces its rules",
+            crate::listed(&names)
+        ));
+    }
+
     /// Names the settings that their own platform would read, since it does not apply `.dockerignore` to them.
-    pub fn settings_note(&self) -> Option<String> {
+    fn settings_note(&self) -> Option<String> {
         let names: Vec<_> =
             self.docker_ignored.iter().filter_map(|path| path.to_str()).filter(|name| is_platform_file(name)).collect();
         (!names.is_empty() && !self.files.contains(&"pontoon.toml".into())).then(|| {
@@ -54,8 +70,6 @@ impl Packed {
 
     /// A `.dockerignore` may have been written for another build than that with `runtime`.
     pub fn docker_note(&self, runtime: &str) -> Option<String> {
-        // Hidden files and documentation would crowd out what the app may miss.
-        let is_for_people = |name: &str| name.starts_with('.') && !name.starts_with(".env") || name.ends_with(".md");
         let mut names: Vec<_> = self.docker_ignored.iter().map(|path| path.to_string_lossy()).collect();
         names.retain(|name| !is_for_people(name));
         names.sort_by_key(|name| name.ends_with(".png") || name.ends_with(".svg"));
@@ -66,6 +80,11 @@ impl Packed {
             )
         })
     }
+}
+
+/// Hidden files and documentation, which would crowd out what matters in a warning.
+fn is_for_people(name: &str) -> bool {
+    name.starts_with('.') && !name.starts_with(".env") || name.ends_with(".md")
 }
 
 /// Whether a file may contain passwords or a private key. `start` returns its first [`SEARCHED_BYTES`].

@@ -16,7 +16,7 @@ use pontoon_model::Digest;
 use tar::{Archive, Builder, Entry, EntryType};
 
 use super::Repository;
-use crate::ignore_rules::{DOCKER_IGNORE_FILE, IGNORE_FILE, MAX_RULES, leave_out, rules_of};
+use crate::ignore_rules::{DOCKER_IGNORE_FILE, DockerRules, IGNORE_FILE, MAX_RULES, Scope, leave_out, rules_of};
 use crate::packed::{Packed, SEARCHED_BYTES, header, is_secret};
 use crate::platforms::FLY_FILE;
 
@@ -80,10 +80,15 @@ struct Part {
     urls: Vec<String>,
 }
 
+enum Rules {
+    None,
+    Own(Gitignore),
+    Docker(Box<DockerRules>),
+}
+
 struct Packer<'a> {
     repository: &'a Repository<'a>,
-    /// With whether they are Docker's.
-    rules: Option<(Gitignore, bool)>,
+    rules: Rules,
     has_other_manifest: bool,
     large_files: PathBuf,
     output: Builder<GzEncoder<BufWriter<File>>>,
@@ -99,7 +104,7 @@ impl Repository<'_> {
         let file = tempfile::Builder::new().prefix("pontoon-source-").suffix(".tar.gz").tempfile_in(temporary)?;
         let mut packer = Packer {
             repository: self,
-            rules: if with_ignored { None } else { self.rules(&self.tree(&commit, folder.as_deref())?)? },
+            rules: if with_ignored { Rules::None } else { self.rules(wanted)? },
             has_other_manifest: manifest.is_some(),
             large_files: temporary.join(LARGE_FILES),
             output: Builder::new(GzEncoder::new(BufWriter::new(file.reopen()?), Compression::default())),
@@ -137,20 +142,31 @@ impl Repository<'_> {
         output.into_inner()?.finish()?.flush()?;
         let packed = &mut result.packed;
         packed.size = packed.file.as_file().metadata()?.len();
-        if rules.is_some_and(|(_, is_dockers)| is_dockers) {
+        let is_all_ignored = packed.files.is_empty() && result.missing.is_empty() && !packed.ignored.is_empty();
+        let file = if matches!(rules, Rules::Docker(_)) { DOCKER_IGNORE_FILE } else { IGNORE_FILE };
+        ensure!(!is_all_ignored, "the commit has no files to deploy: {file} leaves them out; correct its rules");
+        if let Rules::Docker(rules) = rules {
             packed.docker_ignored.clone_from(&packed.ignored);
-            packed.warnings.extend(packed.settings_note());
+            packed.warn_about(&rules);
         }
         Ok(result)
     }
 
-    /// The ignore rules at the top of the tree, and whether they are Docker's.
-    fn rules(&self, tree: &str) -> anyhow::Result<Option<(Gitignore, bool)>> {
-        for (file, is_dockers) in [(IGNORE_FILE, false), (DOCKER_IGNORE_FILE, true)] {
-            let Some(text) = self.small_file(tree, file)? else { continue };
-            return Ok(Some((rules_of(&text, is_dockers).with_context(|| format!("cannot use {file}"))?, is_dockers)));
+    /// The ignore rules at the top of the wanted folder.
+    fn rules(&self, wanted: &Wanted) -> anyhow::Result<Rules> {
+        let tree = self.tree(&wanted.commit, wanted.folder.as_deref())?;
+        if let Some(text) = self.small_file(&tree, IGNORE_FILE)? {
+            return rules_of(&text, false).map(Rules::Own).with_context(|| format!("cannot use {IGNORE_FILE}"));
         }
-        Ok(None)
+        let Some(text) = self.small_file(&tree, DOCKER_IGNORE_FILE)? else { return Ok(Rules::None) };
+        let manifest = match &wanted.manifest {
+            Some(path) => self.small_file(&wanted.commit, path)?,
+            None => self.small_file(&tree, MANIFEST)?,
+        };
+        let top = Vec::from_iter(self.text(&["ls-tree", "--name-only", "-z", &tree])?.split('\0').map(str::to_owned));
+        let scope = Scope::of(&manifest.unwrap_or_default(), &top, &|path| self.has_path(&tree, path));
+        let rules = DockerRules::parse(&text, scope).with_context(|| format!("cannot use {DOCKER_IGNORE_FILE}"))?;
+        Ok(Rules::Docker(Box::new(rules)))
     }
 
     fn small_file(&self, tree: &str, file: &str) -> anyhow::Result<Option<String>> {
@@ -165,8 +181,11 @@ impl Repository<'_> {
 
 impl Packer<'_> {
     fn is_ignored(&self, path: &Path, is_folder: bool) -> bool {
-        let rules = self.rules.as_ref().filter(|(_, is_dockers)| !is_dockers || path.as_os_str() != FLY_FILE);
-        rules.is_some_and(|(rules, _)| leave_out(rules, path, is_folder))
+        match &self.rules {
+            Rules::None => false,
+            Rules::Own(rules) => leave_out(rules, path, is_folder),
+            Rules::Docker(rules) => path.as_os_str() != FLY_FILE && rules.leave_out(path, is_folder),
+        }
     }
 
     fn add_files(&mut self, part: &Part) -> anyhow::Result<()> {

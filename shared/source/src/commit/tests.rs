@@ -109,10 +109,10 @@ fn a_folder_is_packed_by_its_own_rules_however_they_were_saved() {
     for rules in [&wide[..], b"a\rb\r"] {
         scene.write(&format!("web/{DOCKER_IGNORE_FILE}"), rules);
         scene.git(&["add", "web"]);
-        scene.commit("Rules", &[("web/kept", ""), ("web/a", ""), ("web/b", ""), ("outside", "")]);
+        scene.commit("Rules", &[("web/Dockerfile", ""), ("web/a", ""), ("web/b", ""), ("outside", "")]);
         assert_eq!(
             scene.pack(Some("web"), None).unwrap().packed.files,
-            [DOCKER_IGNORE_FILE, "kept"].map(PathBuf::from)
+            [DOCKER_IGNORE_FILE, "Dockerfile"].map(PathBuf::from)
         );
     }
     assert_eq!(scene.with(|repository| repository.describe("HEAD")).unwrap().author, "Tea");
@@ -170,4 +170,25 @@ fn only_the_commits_own_message_skips_it_and_only_watched_paths_count() {
             [skipped, other, watched].map(|commit| repository.fingerprint(&commit, &["api".into()]).unwrap());
         assert!(first == second && second != third);
     });
+}
+
+#[test]
+fn without_a_dockerfile_a_dockerignore_keeps_only_private_files_out() {
+    let scene = Scene::new();
+    scene.commit("Java", &[(DOCKER_IGNORE_FILE, "*"), ("pom.xml", ""), ("src/A.java", ""), ("src/.env", "")]);
+    let packed = scene.pack(None, None).unwrap().packed;
+    assert_eq!(packed.files, [DOCKER_IGNORE_FILE, "pom.xml", "src/A.java"].map(PathBuf::from));
+    assert!(packed.warnings.concat().contains("pom.xml"), "{:?}", packed.warnings);
+    scene.commit("Image", &[("Dockerfile", ""), ("java.toml", "[build]\nruntime = \"java\"")]);
+    assert_eq!(scene.pack(None, None).unwrap().packed.files, [PathBuf::from("Dockerfile")]);
+    assert!(scene.pack(None, Some("java.toml")).unwrap().packed.files.contains(&"pom.xml".into()));
+}
+
+#[test]
+fn a_commit_without_files_to_deploy_names_its_ignore_file() {
+    let scene = Scene::new();
+    for file in [DOCKER_IGNORE_FILE, IGNORE_FILE] {
+        scene.commit("Site", &[(file, "*"), ("index.html", "")]);
+        assert!(scene.pack(None, None).unwrap_err().to_string().contains(file));
+    }
 }
