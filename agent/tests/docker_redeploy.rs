@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use pontoon_model::*;
+use pontoon_proto::LogSource;
 
 use crate::docker::{Scene, docker, get};
+use crate::docker_image::{built, exited, image_build, one_off};
 use crate::support::{PYTHON, bundle, servo};
 
 #[tokio::test]
@@ -82,4 +84,31 @@ async fn a_change_of_the_source_stores_no_package_again() {
         let address = scene.controller.until_servo(id, "ready").await.address.unwrap();
         assert_eq!(get(address, "/page").await.unwrap(), format!("{id} {required}"));
     }
+}
+
+#[tokio::test]
+async fn a_changed_line_of_a_dockerfile_app_is_exported_alone_and_loads_whole() {
+    const DOCKERFILE: &str = "FROM pontoon/base:bookworm\nCOPY cluster /\n\
+        RUN rm /etc/issue && seq 50000 >/large && ln /large /linked\nCOPY page /\n";
+    let Some(scene) = Scene::new("22900-22909").await else { return };
+    let build = async |id: u64| {
+        let files = [("Dockerfile", DOCKERFILE), ("cluster", &scene.host.config.cluster), ("page", &id.to_string())];
+        let bundle = built(&scene, image_build(id, scene.controller.put(bundle::source(&files)), "dockerfile")).await;
+        (bundle, scene.controller.heard(|heard| heard.blobs.values().map(|blob| blob.len()).sum::<usize>()))
+    };
+    let ((first, before), (second, after)) = (build(1).await, build(2).await);
+    assert!(after - before < 10_000, "{before} bytes, then {after}");
+    scene.controller.want_log(1, LogSource::Build(BuildId(2)), false, None);
+    let (log, _) = scene.controller.until_log_end(1).await;
+    let is_readable = std::fs::read_dir(docker(&["info", "--format", "{{.DockerRootDir}}/{{.Driver}}/l"])).is_ok();
+    assert_eq!(log.iter().any(|line| line.contains("Exporting the whole image")), !is_readable, "{log:?}");
+
+    // As on a host that has built neither.
+    for bundle in [first, second] {
+        let image = format!("pontoon/bundle:{}", bundle.digest.short());
+        docker(&["image", "rm", "--force", &docker(&["image", "inspect", "--format", "{{.Id}}", &image])]);
+    }
+    let command = "test ! -e /etc/issue && echo $(tail -n 1 /linked) $(cat /page)";
+    scene.controller.assign(vec![one_off(1, second, command)], vec![]);
+    assert_eq!(exited(&scene, 1).await.last_lines, ["50000 2"]);
 }

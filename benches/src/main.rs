@@ -43,10 +43,11 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 type Bench = (&'static str, fn() -> Result<()>);
 
 /// Name and body of each bench.
-const BENCHES: [Bench; 24] = [
+const BENCHES: [Bench; 25] = [
     ("scale", scale::run),
     ("deploy", deploy::run),
     ("redeploy", redeploy::one_line),
+    ("redeploy-dockerfile", redeploy::dockerfile),
     ("in-place", redeploy::in_place),
     ("store", store::run),
     ("ceiling", ceiling::run),

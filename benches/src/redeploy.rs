@@ -44,7 +44,7 @@ fn until_answers(address: SocketAddr, page: &str) -> Result<Duration> {
     }
 }
 
-/// The image of the newest servo in a plain container.
+/// A container without Pontoon.
 struct Plain {
     id: String,
     address: SocketAddr,
@@ -52,10 +52,14 @@ struct Plain {
 }
 
 impl Plain {
+    /// With the image of the newest servo.
     fn run(cluster: &Cluster, command: &str) -> Result<Self> {
         let servo = containers(cluster.name(), &["status=running"])?.into_iter().next().context("no servo runs")?;
-        let (image, address) = (docker(&["inspect", "--format", "{{.Image}}", &servo])?, free_ports(1)?[0]);
-        let started = Instant::now();
+        Self::of_image(&docker(&["inspect", "--format", "{{.Image}}", &servo])?, command)
+    }
+
+    fn of_image(image: &str, command: &str) -> Result<Self> {
+        let (address, started) = (free_ports(1)?[0], Instant::now());
         let id =
             docker(&["run", "--detach", "--publish", &format!("{address}:8080"), image.trim(), "bash", "-c", command])?;
         Ok(Self { id: id.trim().to_owned(), address, started })
@@ -99,7 +103,11 @@ fn locked_by(tool: &str, lock: &'static str) -> Result<Files> {
     Ok(vec![("pyproject.toml", project), (lock, std::fs::read_to_string(folder.path().join(lock))?)])
 }
 
-pub(crate) fn one_line() -> Result<()> {
+fn first_line(run: usize) -> String {
+    format!("import django, numpy, PIL, boto3; PAGE = '{run}'")
+}
+
+pub(crate) fn dockerfile() -> Result<()> {
     let requirements = ("requirements.txt", PACKAGES.to_owned());
     let certificates = ("ca.crt", std::fs::read_to_string("/etc/ssl/certs/ca-certificates.crt")?);
     let dockerfile = format!(
@@ -107,16 +115,50 @@ pub(crate) fn one_line() -> Result<()> {
          RUN python3 -m venv .venv && .venv/bin/pip install --quiet --no-cache-dir --cert ca.crt -r requirements.txt\n\
          ENTRYPOINT []\nCOPY . .\n"
     );
-    one_line_with("redeploy", &vec![requirements.clone()])?;
+    let files = vec![requirements, certificates, ("Dockerfile", dockerfile)];
+    // Without pontoon.toml, so that neither build finds its last step in the cache of the other.
+    let context = tempfile::tempdir()?;
+    files.iter().try_for_each(|(name, text)| std::fs::write(context.path().join(name), text))?;
+    let cluster = Cluster::start(Options::docker())?;
+    // With the cluster's name, so that it is in no cache of an earlier measurement.
+    let line = |run| format!("{} # {}", first_line(run), cluster.name());
+    let (mut ours, mut plain, mut moved, mut images) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    // The first run fills the caches.
+    for run in 0..=RUNS {
+        let (stored, began) = (cluster.blob_bytes(), Instant::now());
+        deploy(&cluster, &line(run), &files, "rolling")?;
+        until_answers(cluster.listen[0], &run.to_string())?;
+        ours.push(began.elapsed());
+        cluster.until_containers(1)?;
+        cluster.until_bundles_everywhere("shop")?;
+        moved.push(cluster.blob_bytes().saturating_sub(stored) as f64 / 1e3);
+
+        std::fs::write(context.path().join("main.py"), line(run) + SERVER)?;
+        let began = Instant::now();
+        let image = docker(&["build", "--quiet", &context.path().to_string_lossy()])?.trim().to_owned();
+        let peer = Plain::of_image(&image, "python main.py")?;
+        until_answers(peer.address, &run.to_string())?;
+        plain.push(began.elapsed());
+        images.push(image);
+    }
+    eprintln!("  bytes of the image: {}", docker(&["inspect", "--format", "{{.Size}}", &images[0]])?.trim());
+    eprintln!("  {ours:.2?} beside {plain:.2?}");
+    let (ours, plain) = (figure::median_seconds(&ours[1..]), figure::median_seconds(&plain[1..]));
+    figure::print_beside("redeploy_dockerfile", ours, "s", "docker-build-and-run", plain);
+    figure::print("redeploy_dockerfile_added", ours - plain, "s");
+    figure::print("redeploy_dockerfile_stored", figure::median(moved.split_off(1)), "kB");
+    images.iter().try_for_each(|image| docker(&["rmi", image]).map(drop))
+}
+
+pub(crate) fn one_line() -> Result<()> {
+    one_line_with("redeploy", &vec![("requirements.txt", PACKAGES.to_owned())])?;
     one_line_with("redeploy_uv", &locked_by("uv", "uv.lock")?)?;
-    one_line_with("redeploy_poetry", &locked_by("poetry", "poetry.lock")?)?;
-    one_line_with("redeploy_dockerfile", &vec![requirements, certificates, ("Dockerfile", dockerfile)])
+    one_line_with("redeploy_poetry", &locked_by("poetry", "poetry.lock")?)
 }
 
 fn one_line_with(name: &str, files: &Files) -> Result<()> {
     let cluster = Cluster::start(Options::docker())?;
-    let deploy =
-        |run: usize| deploy(&cluster, &format!("import django, numpy, PIL, boto3; PAGE = '{run}'"), files, "rolling");
+    let deploy = |run: usize| deploy(&cluster, &first_line(run), files, "rolling");
     deploy(0)?;
     let (mut ours, mut plain, mut moved) = (Vec::new(), Vec::new(), Vec::new());
     for run in 1..=RUNS {

@@ -49,39 +49,137 @@ impl Limits {
 /// Writes the bundle of a saved image, and its parts to files in `folder`. Returns the digest of the bundle, or `None` if all of it together
 /// is too large.
 pub(crate) fn split(image: impl Read, bundle: &Path, folder: &Path, limits: Limits) -> io::Result<Option<Digest>> {
-    let mut rest = Builder::new(zstd::Encoder::new(Hashing::new(File::create(bundle)?), ZSTD_LEVEL)?);
-    let (mut parts, mut left, mut paths, mut manifest) = (Vec::new(), limits.whole.0, BTreeSet::new(), Vec::new());
+    let (mut writer, mut paths, mut manifest) = (Writer::new(bundle, folder, limits)?, BTreeSet::new(), Vec::new());
     for entry in Archive::new(image).entries()? {
         let mut entry = entry?;
         let (path, mut header) = (clean(&entry.path()?), entry.header().clone());
         paths.insert(path.clone());
         match entry.link_name()?.map(|target| target.into_owned()) {
-            Some(target) => rest.append_link(&mut header, path, target)?,
+            Some(target) => writer.rest.append_link(&mut header, path, target)?,
             None if path == Path::new(MANIFEST) => {
                 entry.read_to_end(&mut manifest)?;
-                rest.append_data(&mut header, path, &manifest[..])?;
+                writer.rest.append_data(&mut header, path, &manifest[..])?;
             }
-            None if entry.size() >= PART_MIN => {
-                let mut unread = entry.size();
-                while unread > 0 {
-                    let size = unread.min(limits.part.0);
-                    let Some(blob) = compress(&mut entry.by_ref().take(size), folder, left)? else { return Ok(None) };
-                    (unread, left) = (unread - size, left - blob.size.0);
-                    parts.push(Part { path: path.to_string_lossy().into_owned(), size, blob });
-                }
-            }
-            None => rest.append_data(&mut header, path, &mut entry)?,
+            None if entry.size() >= PART_MIN => writer.add(&path.to_string_lossy(), entry.size(), &mut entry)?,
+            None => writer.rest.append_data(&mut header, path, &mut entry)?,
+        }
+        if writer.is_too_large() {
+            return Ok(None);
         }
     }
     check_whole(&manifest, &paths)?;
-    let list = serde_json::to_vec(&parts)?;
-    let mut header = Header::new_gnu();
-    header.set_mode(0o644);
-    header.set_size(list.len() as u64);
-    rest.append_data(&mut header, LIST, &list[..])?;
-    let (file, digest, size) = rest.into_inner()?.finish()?.finish()?;
-    file.sync_all()?;
-    Ok((size <= left).then_some(digest))
+    writer.finish()
+}
+
+/// An image whose layers can be read one by one.
+pub(crate) struct Layered<'a> {
+    pub(crate) config: &'a [u8],
+    /// Gets the ids of the lowest layers, and returns the tar of the last of them.
+    pub(crate) layer: &'a dyn Fn(&[String]) -> io::Result<File>,
+    /// The parts of this image are used again, as far as this host still has them.
+    pub(crate) earlier: Option<SavedImage>,
+    pub(crate) blob_file: &'a dyn Fn(Digest) -> PathBuf,
+}
+
+impl Layered<'_> {
+    /// As [`split`]. The same image gives the same bundle, with or without an earlier one.
+    pub(crate) fn split(&self, bundle: &Path, folder: &Path, limits: Limits) -> io::Result<Option<Digest>> {
+        let ids = serde_json::from_slice::<Config>(self.config)?.rootfs.diff_ids;
+        let layers = Vec::from_iter((0..ids.len()).map(|at| format!("{at}/layer.tar")));
+        let mut writer = Writer::new(bundle, folder, limits)?;
+        for (at, path) in layers.iter().enumerate() {
+            if let Some(parts) = self.link_earlier_parts(&ids[at], folder) {
+                parts.into_iter().for_each(|part| writer.list(Part { path: path.clone(), ..*part }));
+            } else {
+                let mut tar = (self.layer)(&ids[..=at])?;
+                writer.add(path, tar.metadata()?.len(), &mut tar)?;
+            }
+            if writer.is_too_large() {
+                return Ok(None);
+            }
+        }
+        let config = format!("{}.json", Digest::of(self.config));
+        writer.add_to_bundle(&config, self.config)?;
+        writer.add_to_bundle(MANIFEST, &serde_json::to_vec(&[Manifest { config, layers }])?)?;
+        writer.finish()
+    }
+
+    /// Puts the parts of the layer `id` into `folder`; `None` if one is missing, or the layer is too small for parts.
+    fn link_earlier_parts(&self, id: &str, folder: &Path) -> Option<Vec<&Part>> {
+        let earlier = self.earlier.as_ref()?;
+        let (path, _) = earlier.layers.iter().find(|(_, other)| other == id)?;
+        let parts = Vec::from_iter(earlier.parts.iter().filter(|part| part.path == *path));
+        if parts.is_empty() {
+            return None;
+        }
+        for digest in parts.iter().map(|part| part.blob.digest) {
+            let link = folder.join(digest.to_string());
+            if !link.exists() {
+                fs::hard_link((self.blob_file)(digest), link).ok()?;
+            }
+        }
+        Some(parts)
+    }
+}
+
+/// Writes a bundle, and its parts to files in `folder`.
+struct Writer<'a> {
+    rest: Builder<zstd::Encoder<'static, Hashing<File>>>,
+    parts: Vec<Part>,
+    folder: &'a Path,
+    part_size: u64,
+    /// Compressed bytes up to the limit; `None` beyond it.
+    left: Option<u64>,
+}
+
+impl<'a> Writer<'a> {
+    fn new(bundle: &Path, folder: &'a Path, limits: Limits) -> io::Result<Self> {
+        let rest = Builder::new(zstd::Encoder::new(Hashing::new(File::create(bundle)?), ZSTD_LEVEL)?);
+        Ok(Self { rest, parts: Vec::new(), folder, part_size: limits.part.0, left: Some(limits.whole.0) })
+    }
+
+    fn is_too_large(&self) -> bool {
+        self.left.is_none()
+    }
+
+    fn add(&mut self, path: &str, size: u64, content: &mut dyn Read) -> io::Result<()> {
+        if size < PART_MIN {
+            let mut bytes = Vec::new();
+            content.read_to_end(&mut bytes)?;
+            return self.add_to_bundle(path, &bytes);
+        }
+        let mut unread = size;
+        while unread > 0
+            && let Some(left) = self.left
+        {
+            let size = unread.min(self.part_size);
+            match compress(&mut content.take(size), self.folder, left)? {
+                Some(blob) => self.list(Part { path: path.to_owned(), size, blob }),
+                None => self.left = None,
+            }
+            unread -= size;
+        }
+        Ok(())
+    }
+
+    fn list(&mut self, part: Part) {
+        self.left = self.left.and_then(|left| left.checked_sub(part.blob.size.0));
+        self.parts.push(part);
+    }
+
+    fn add_to_bundle(&mut self, path: &str, content: &[u8]) -> io::Result<()> {
+        let mut header = Header::new_gnu();
+        header.set_mode(0o644);
+        header.set_size(content.len() as u64);
+        self.rest.append_data(&mut header, path, content)
+    }
+
+    fn finish(mut self) -> io::Result<Option<Digest>> {
+        self.add_to_bundle(LIST, &serde_json::to_vec(&self.parts)?)?;
+        let (file, digest, size) = self.rest.into_inner()?.finish()?.finish()?;
+        file.sync_all()?;
+        Ok(self.left.is_some_and(|left| size <= left).then_some(digest))
+    }
 }
 
 /// With containerd's image store, a pull skips a layer that Docker has in another compression, and `docker save` then leaves it out
@@ -180,7 +278,7 @@ impl SavedImage {
 }
 
 /// Part of `manifest.json`, which every version of Docker writes.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Manifest {
     config: String,
@@ -215,111 +313,4 @@ pub(crate) fn parts_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn saved(layers: &[&[u8]]) -> Vec<u8> {
-        let mut builder = Builder::new(Vec::new());
-        let mut add = |name: &str, bytes: &[u8]| {
-            let mut header = Header::new_gnu();
-            header.set_size(bytes.len() as u64);
-            builder.append_data(&mut header, name, bytes).unwrap();
-        };
-        let names: Vec<String> = (0..layers.len()).map(|at| format!("{at}/layer.tar")).collect();
-        layers.iter().zip(&names).for_each(|(layer, name)| add(name, layer));
-        let ids: Vec<String> = layers.iter().map(|layer| format!("sha256:{}", Digest::of(layer))).collect();
-        add("c.json", serde_json::json!({ "rootfs": { "diff_ids": ids } }).to_string().as_bytes());
-        add("manifest.json", serde_json::json!([{ "Config": "c.json", "Layers": names }]).to_string().as_bytes());
-        builder.into_inner().unwrap()
-    }
-
-    fn files(archive: &[u8]) -> BTreeMap<String, Vec<u8>> {
-        let read = |entry: io::Result<tar::Entry<'_, &[u8]>>| {
-            let (mut entry, mut bytes) = (entry.unwrap(), Vec::new());
-            entry.read_to_end(&mut bytes).unwrap();
-            (entry.path().unwrap().display().to_string(), bytes)
-        };
-        Archive::new(archive).entries().unwrap().map(read).collect()
-    }
-
-    /// Incompressible.
-    fn noise(seed: u32, len: u32) -> Vec<u8> {
-        (0..len).flat_map(|n| (n ^ seed).wrapping_mul(2_654_435_761).to_le_bytes()).collect()
-    }
-
-    #[test]
-    fn images_share_the_parts_of_their_common_layers() {
-        let folder = tempfile::tempdir().unwrap();
-        let (base, small) = (noise(1, 50_000), b"small layer".to_vec());
-        let split_one = |name: &str, top: &[u8]| {
-            let (bundle, parts) = (folder.path().join(name), folder.path().join(format!("{name}-parts")));
-            fs::create_dir(&parts).unwrap();
-            let image = saved(&[&base, top, &small]);
-            let digest = split(&image[..], &bundle, &parts, Limits::NOW).unwrap().unwrap();
-            assert_eq!(digest, Digest::of(&fs::read(&bundle).unwrap()));
-            let there = parts_in(&parts).unwrap().into_iter();
-            let there = there.map(|path| (path.file_name().unwrap().to_str().unwrap().parse().unwrap(), path));
-            (SavedImage::read(&bundle).unwrap(), there.collect::<BTreeMap<Digest, PathBuf>>(), image)
-        };
-        let (one, one_parts, image) = split_one("one", &noise(2, 20_000));
-        let (_, two_parts, _) = split_one("two", &noise(3, 20_000));
-        let common: Vec<_> = one_parts.keys().filter(|digest| two_parts.contains_key(digest)).collect();
-        assert_eq!((one_parts.len(), common.len()), (2, 1));
-        let listed = parts_of(&folder.path().join("one")).unwrap();
-        assert_eq!(listed.iter().map(|part| part.digest).collect::<BTreeSet<_>>(), one_parts.keys().copied().collect());
-
-        let mut whole = Vec::new();
-        one.write(&mut whole, &one_parts).unwrap();
-        let mut restored = files(&whole);
-        assert!(restored.remove(LIST).is_some());
-        assert_eq!(restored, files(&image));
-
-        assert_eq!(one.layers().count(), 3);
-        let [above] = one.parts_above(1)[..] else { panic!("{:?}", one.parts) };
-        let mut partly = Vec::new();
-        one.write(&mut partly, &[(above.digest, one_parts[&above.digest].clone())].into()).unwrap();
-        let partly = files(&partly);
-        assert_eq!((partly["0/layer.tar"].len(), partly["1/layer.tar"].len()), (0, 80_000));
-    }
-
-    #[test]
-    fn a_large_layer_is_stored_in_pieces_and_written_whole() {
-        let (folder, parts) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (bundle, image) = (folder.path().join("bundle"), saved(&[&noise(1, 62_501), &vec![0; 200_000]]));
-        split(&image[..], &bundle, parts.path(), Limits { part: MemoryBytes(100_000), ..Limits::NOW })
-            .unwrap()
-            .unwrap();
-        let read = SavedImage::read(&bundle).unwrap();
-        assert_eq!(
-            Vec::from_iter(read.parts.iter().map(|part| part.size)),
-            [100_000, 100_000, 50_004, 100_000, 100_000]
-        );
-        let there =
-            read.parts_above(0).into_iter().map(|part| (part.digest, parts.path().join(part.digest.to_string())));
-        let mut whole = Vec::new();
-        read.write(&mut whole, &there.collect()).unwrap();
-        assert!(files(&image).iter().all(|(name, bytes)| files(&whole)[name] == *bytes));
-    }
-
-    #[test]
-    fn an_image_that_lacks_a_layer_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        // Without the header and the one block of the first layer.
-        let image = &saved(&[b"lost", b"kept"])[1024..];
-        let error = split(image, &folder.path().join("bundle"), folder.path(), Limits::NOW).unwrap_err();
-        assert!(error.to_string().contains("left out its layer 0/layer.tar"), "{error}");
-    }
-
-    #[test]
-    fn an_image_beyond_the_limit_is_not_split() {
-        let folder = tempfile::tempdir().unwrap();
-        let image = saved(&[&noise(1, 50_000), &noise(2, 50_000)]);
-        let split = |whole| {
-            split(&image[..], &folder.path().join("bundle"), folder.path(), Limits { whole, ..Limits::NOW }).unwrap()
-        };
-        for limit in [0, 150_000, 300_000] {
-            assert_eq!(split(MemoryBytes(limit)), None);
-        }
-        assert!(split(MemoryBytes::mib(1)).is_some());
-    }
-}
+mod tests;

@@ -10,6 +10,7 @@ mod classic;
 mod dockerfile;
 mod downloads;
 mod events;
+mod export;
 mod files;
 mod gate;
 mod host_access;
@@ -17,6 +18,7 @@ mod image;
 mod image_builder;
 mod image_rights;
 mod labels;
+mod layer_store;
 mod log_gaps;
 mod logins;
 mod logs;
@@ -123,6 +125,7 @@ pub struct DockerRuntime {
     endpoints: watch::Sender<Arc<[Endpoint]>>,
     pauses: watch::Sender<pause::Pauses>,
     cached_layers: bundle::CachedLayers,
+    last_bundles: export::LastBundles,
     waiting: gate::Waiting,
     limits: SupportedLimits,
 }
@@ -169,6 +172,7 @@ impl DockerRuntime {
             endpoints: watch::Sender::default(),
             pauses: watch::Sender::default(),
             cached_layers: bundle::CachedLayers::default(),
+            last_bundles: export::LastBundles::default(),
             waiting: gate::Waiting::default(),
             limits,
         })

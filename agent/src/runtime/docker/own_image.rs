@@ -11,17 +11,17 @@ use bollard::models::{ImageConfig, ImageInspect};
 use bollard::query_parameters::{ImportImageOptions, ListImagesOptions, TagImageOptionsBuilder};
 use bollard::{Docker, body_try_stream};
 use flate2::read::GzDecoder;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::StreamExt;
 use pontoon_model::{Digest, ImageFacts, MemoryBytes, NOT_HTTP, ServoSpec, VolumeSettings};
 use serde_json::Value;
 use tar::{Archive, Builder};
-use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
+use tokio_util::io::{ReaderStream, SyncIoBridge};
 
 use super::build::failed;
 use super::image::REPOSITORY;
 use super::servo::Program;
 use super::{DockerRuntime, INSIDE_PORT, describe, status, unreachable};
-use crate::bundles::saved_image::{self, Limits, SavedImage};
+use crate::bundles::saved_image::{Limits, SavedImage};
 use crate::runtime::{BuildJob, Launch, RuntimeError, shell};
 
 /// Docker answers only after it has written or read an image, which takes minutes for gigabytes on a small machine.
@@ -30,7 +30,7 @@ const CHUNK: usize = 256 * 1024;
 
 impl DockerRuntime {
     /// For calls about a finished build, which a timeout would throw away.
-    fn patient_engine(&self) -> Docker {
+    pub(super) fn patient_engine(&self) -> Docker {
         self.engine.clone().with_timeout(TRANSFER_TIMEOUT)
     }
 
@@ -39,14 +39,9 @@ impl DockerRuntime {
         let engine = self.patient_engine();
         let image = engine.inspect_image(id).await.map_err(unreachable)?;
         check_platform(&image).map_err(failed)?;
-        let saved = engine.export_image(id).map_err(|error| io::Error::other(describe(&error))).boxed();
-        let reader = SyncIoBridge::new(StreamReader::new(saved));
-        let (bundle, parts) = (job.bundle.clone(), job.parts.clone());
         let limits = if job.spec.splits_layers { Limits::NOW } else { Limits::RELEASED };
-        let packed = pontoon_kit::spawn_blocking(move || saved_image::split(reader, &bundle, &parts, limits))
-            .await
-            .map_err(|error| failed(error.to_string()))?
-            .map_err(|error| failed(format!("cannot save the image: {error}")))?;
+        let packed = self.export(id, job, limits).await;
+        let packed = packed.map_err(|error| failed(format!("cannot save the image: {error}")))?;
         let Some(digest) = packed else {
             let size = MemoryBytes(image.size.and_then(|size| size.try_into().ok()).unwrap_or_default());
             return Err(failed(format!(
