@@ -12,7 +12,7 @@ built_folder() {
 
 ship_only() { # FOLDER AS
     step "Keeping only ${1#./}"
-    mkdir -p "$(dirname "$only_output/$2")"
+    mkdir -p "$(dirname "${only_output:?}/$2")"
     mv -T "$(realpath "$1")" "$(realpath -m "$only_output/$2")"
     cd "$only_output"
 }

@@ -47,7 +47,7 @@ shipped() { find "$tree/node_modules" -name .manager -prune -o -name package.jso
 
 source_with_packages() {
     source_with package.json '{"dependencies": {"debug": "4.4.1"}, "devDependencies": {"which": "2.0.2", "ms": "2.1.3"},
-        "scripts": {"build": "node-which node", "start": "node -r debug -p 6*7"}}' "$@"
+        "scripts": {"build": "node-which node", "start": "node -r debug -p 40+2"}}' "$@"
 }
 
 test_reuse() {

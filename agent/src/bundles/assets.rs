@@ -45,3 +45,27 @@ pub(crate) fn copy(bundle: &Path, to: impl Write) -> Result<bool, ArchiveError> 
     copy.into_inner()?.flush()?;
     Ok(true)
 }
+
+#[cfg(test)]
+mod tests {
+    use tar::EntryType::{Regular, Symlink};
+
+    use super::super::layers::tests::built;
+    use super::*;
+
+    #[test]
+    fn only_listed_files_are_copied() {
+        let entries = [
+            ("app/assets/own.js", Regular, "a"),
+            ("app/.pontoon/assets", Regular, "assets/own.js\nassets/link.js\n../etc/passwd\n"),
+            ("app/assets/carried.js", Regular, "b"),
+            ("app/assets/link.js", Symlink, "/etc/passwd"),
+        ];
+        let (bundle, mut copied) = (tempfile::NamedTempFile::new().unwrap(), Vec::new());
+        zstd::stream::copy_encode(&built(1, &entries)[..], &bundle, 0).unwrap();
+        assert!(copy(bundle.path(), &mut copied).unwrap());
+        let mut archive = Archive::new(&copied[..]);
+        let names = Vec::from_iter(archive.entries().unwrap().map(|entry| entry.unwrap().path().unwrap().into_owned()));
+        assert_eq!(names, [Path::new("previous/assets/own.js")]);
+    }
+}

@@ -57,3 +57,27 @@ fn text(file: impl Read) -> io::Result<String> {
     file.take(MOST_TEXT_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes.into_iter().filter(|byte| matches!(byte, b' '..=b'~' | b'\n')).map(char::from).collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use tar::EntryType::{Regular, Symlink};
+
+    use super::super::layers::tests::built;
+    use super::*;
+
+    #[test]
+    fn only_layers_in_the_cache_and_plain_text_are_taken() {
+        let folder = tempfile::tempdir().unwrap();
+        let read = |entries: &[_]| read(&built(1, entries)[..], &[], folder.path());
+        let found = read(&[
+            ("release/layer-2", Symlink, "/cache/layers/a.tar"),
+            ("release/layer-1", Symlink, "/cache/layers/b.tar"),
+            ("release/toolchains", Regular, "Go\u{1b} 1.26\n"),
+        ]);
+        let Handover { layers, report, .. } = found.unwrap();
+        assert_eq!(Vec::from_iter(layers.values()), ["/cache/layers/b.tar", "/cache/layers/a.tar"]);
+        assert_eq!(report.toolchains, ["Go 1.26"]);
+        assert!(read(&[("release/layer-1", Symlink, "/etc/shadow")]).is_err());
+        assert!(read(&[("release/layer-99", Symlink, "/cache/layers/a.tar")]).is_err());
+    }
+}

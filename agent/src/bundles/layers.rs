@@ -153,14 +153,14 @@ impl Split {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use tar::EntryType::{self, Directory, Link, Regular, Symlink};
 
     use super::*;
 
     const FOLDERS: &[&str] = &[".venv", "node_modules"];
 
-    fn built(date: u64, entries: &[(&str, EntryType, &str)]) -> Vec<u8> {
+    pub(crate) fn built(date: u64, entries: &[(&str, EntryType, &str)]) -> Vec<u8> {
         let mut builder = Builder::new(Vec::new());
         for (name, kind, text) in entries {
             let mut header = Header::new_gnu();

@@ -223,35 +223,37 @@ impl DockerRuntime {
         }
         // The output also ends if its connection breaks, and then the build goes on.
         let late = |_| failed("Docker has not reported the end of the build; check its log on that host".to_owned());
-        let state = tokio::time::timeout_at(deadline + EXIT_MARGIN, self.wait_for_exit(name)).await.map_err(late)??;
+        let state = tokio::time::timeout_at(deadline + EXIT_MARGIN, wait_for_exit(&self.engine, name))
+            .await
+            .map_err(late)??;
         match state {
             (0, _) => Ok(()),
             (_, true) => Err(failed(format!("the build exceeded its memory limit of {}", job.spec.size.memory))),
             (code, _) => Err(failed(format!("the build failed with exit code {code}"))),
         }
     }
+}
 
-    /// Waits until the build has exited. Returns its exit code and whether it ran out of memory.
-    pub(super) async fn wait_for_exit(&self, name: &str) -> Result<(i64, bool), RuntimeError> {
-        let mut failures = 0;
-        loop {
-            let container = match self.engine.inspect_container(name, None::<InspectContainerOptions>).await {
-                Ok(container) => container,
-                Err(error) if status(&error) == Some(404) || failures == INSPECT_TRIES => {
-                    return Err(failed(format!("cannot inspect the build container: {}", describe(&error))));
-                }
-                Err(_) => {
-                    failures += 1;
-                    tokio::time::sleep(Duration::from_secs(1)).await;
-                    continue;
-                }
-            };
-            let state = container.state.unwrap_or_default();
-            if state.running != Some(true) {
-                return Ok((state.exit_code.unwrap_or(-1), state.oom_killed == Some(true)));
+/// Waits until the build has exited. Returns its exit code and whether it ran out of memory.
+pub(super) async fn wait_for_exit(engine: &bollard::Docker, name: &str) -> Result<(i64, bool), RuntimeError> {
+    let mut failures = 0;
+    loop {
+        let container = match engine.inspect_container(name, None::<InspectContainerOptions>).await {
+            Ok(container) => container,
+            Err(error) if status(&error) == Some(404) || failures == INSPECT_TRIES => {
+                return Err(failed(format!("cannot inspect the build container: {}", describe(&error))));
             }
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            Err(_) => {
+                failures += 1;
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                continue;
+            }
+        };
+        let state = container.state.unwrap_or_default();
+        if state.running != Some(true) {
+            return Ok((state.exit_code.unwrap_or(-1), state.oom_killed == Some(true)));
         }
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -327,4 +329,26 @@ fn source_tar(source: &Path, folder: &Path) -> Result<File, ArchiveError> {
     let reader = GzDecoder::new(BufReader::new(File::open(source)?));
     archive::rewrite_source(reader, io::BufWriter::new(&mut file))?;
     Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use serde_json::json;
+
+    use super::super::mock::MockEngine;
+    use super::*;
+
+    #[tokio::test]
+    async fn a_busy_engine_is_asked_again_how_a_build_has_ended() {
+        let calls = AtomicU32::new(0);
+        let engine = MockEngine::start(move |_, path| match (path, calls.fetch_add(1, Ordering::Relaxed)) {
+            ("/containers/gone/json", _) => (404, json!({"message": "no such container"})),
+            (_, 0) => (500, json!({"message": "context deadline exceeded"})),
+            (_, call) => (200, json!({"State": {"Running": call < 3, "ExitCode": 0}})),
+        });
+        assert_eq!(wait_for_exit(&engine.client(), "build").await.unwrap(), (0, false));
+        assert!(wait_for_exit(&engine.client(), "gone").await.is_err());
+    }
 }

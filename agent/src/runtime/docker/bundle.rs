@@ -122,7 +122,7 @@ impl DockerRuntime {
         reader: impl FnOnce(&mut dyn Read) -> Result<T, ArchiveError> + Send + 'static,
     ) -> Result<T, RuntimeError> {
         let options = DownloadFromContainerOptionsBuilder::default().path(path).build();
-        let stream = self.engine.download_from_container(container, Some(options));
+        let stream = self.patient_engine().download_from_container(container, Some(options));
         let archive =
             SyncIoBridge::new(StreamReader::new(stream.map_err(|error| io::Error::other(describe(&error))).boxed()));
         let reading =

@@ -57,7 +57,7 @@ impl DockerRuntime {
             last.push_back(line.text);
             last.drain(..last.len().saturating_sub(LINES_KEPT));
         }
-        match self.wait_for_exit(name).await? {
+        match super::build::wait_for_exit(&self.engine, name).await? {
             (0, _) => Ok(()),
             (_, true) => Err(RuntimeError::Unusable(format!(
                 "it needs more than the {} of memory that a test gets",
