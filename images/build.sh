@@ -332,7 +332,8 @@ instead_of_official() { # IMAGE LANGUAGE VERSION DIRECTORY
     make_debian trixie
     copy_from_conda_forge "python=$3" /opt/python "$4/python"
     sed -i -e 's|@PARENT@|pontoon/base:trixie|' -e '/^FROM/a COPY python /opt/python' \
-        -e '/^FROM/a RUN ln -s /opt/python/bin/python* /usr/local/bin/ && cp /opt/python/origin /usr/local/' "$4/Dockerfile"
+        -e '/^FROM/a RUN ln -s /opt/python/bin/python* /usr/local/bin/ && cp /opt/python/origin /usr/local/' \
+        "$4/Dockerfile"
 }
 
 make_image() { # run|build RUNTIME

@@ -65,5 +65,6 @@ elif [ -n "${PONTOON_OUTPUT-}" ]; then
 else
     ship_manager
 fi
+[ -z "${PONTOON_HTTPS-}" ] || install -D -m 0644 /pontoon/steps/https.cjs .pontoon/https.cjs
 keep_previous_assets
 finish

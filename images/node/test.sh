@@ -43,7 +43,10 @@ test_node() {
 }
 
 # Of debug, which needs ms, and of the development package which, which needs isexe.
-shipped() { find "$tree/node_modules" -name .manager -prune -o -name package.json -printf '%h\n' | xargs -n1 basename | sort | xargs; }
+shipped() {
+    find "$tree/node_modules" -name .manager -prune -o -name package.json -printf '%h\n' |
+        xargs -n1 basename | sort | xargs
+}
 
 source_with_packages() {
     source_with package.json '{"dependencies": {"debug": "4.4.1"}, "devDependencies": {"which": "2.0.2", "ms": "2.1.3"},
@@ -54,8 +57,10 @@ test_reuse() {
     local -x PONTOON_INSTALL=$npm_install PONTOON_REUSE=1
     local first
     source_with_packages gone.js ''
-    PONTOON_BUNDLE='mkdir -p .next/cache && touch .next/cache/warm .next/stale node_modules/ms/added' build node-24 "$source"
-    [ -e "$tree/node_modules/ms/added" ] && [ ! -e "$tree/.next/cache" ] || fail "what was built must ship, without caches"
+    PONTOON_BUNDLE='mkdir -p .next/cache && touch .next/cache/warm .next/stale node_modules/ms/added' \
+        build node-24 "$source"
+    [ -e "$tree/node_modules/ms/added" ] && [ ! -e "$tree/.next/cache" ] ||
+        fail "what was built must ship, without caches"
     first=$(layers)
     source_with_packages node_modules/debug/package.json "another machine's"
     PONTOON_BUNDLE='test -e .next/cache/warm' build node-24 "$source"
@@ -72,7 +77,8 @@ test_reuse() {
     pass "node: a package that the build has changed ships so, and is not reused"
 
     source_with_packages .next 'a file where a cache was'
-    GREETING='good day to all' PONTOON_VARIABLES='GREETING SSL_CERT_FILE' PONTOON_BUNDLE='echo "$GREETING" >made.js' build node-24 "$source"
+    GREETING='good day to all' PONTOON_VARIABLES='GREETING SSL_CERT_FILE' PONTOON_BUNDLE='echo "$GREETING" >made.js' \
+        build node-24 "$source"
     [ "$(cat "$work/release/variables")" = GREETING ] || fail "built in: $(cat "$work/release/variables")"
     pass "node: what an earlier build has left fails none, and variables in built files are reported"
 }
@@ -90,7 +96,8 @@ test_managers() {
         done
         output_has 'Packages unchanged'
         [ "$(shipped)" = 'debug ms' ] || fail "$PONTOON_MANAGER_PACKAGE ships $(shipped)"
-        in_servo node-24 "$PONTOON_MANAGER run start" | grep -cx 42 >/dev/null || fail "$(in_servo node-24 "$PONTOON_MANAGER run start")"
+        in_servo node-24 "$PONTOON_MANAGER run start" | grep -cx 42 >/dev/null ||
+            fail "$(in_servo node-24 "$PONTOON_MANAGER run start")"
         pass "node: $PONTOON_MANAGER_PACKAGE installs once, and starts the app without development packages"
     done <<'CASES'
 yarn yarn@1 yarn.lock yarn install --non-interactive --production=false
@@ -105,9 +112,11 @@ test_previous_assets() {
     local hash
     source_with package.json '{}'
     for hash in 1111aaaa 2222bbbb 3333cccc; do
-        PONTOON_BUNDLE="mkdir -p dist/{assets,migrations} && touch dist/{assets,migrations}/a-$hash.js" build node-24 "$source"
+        PONTOON_BUNDLE="mkdir -p dist/{assets,migrations} && touch dist/{assets,migrations}/a-$hash.js" \
+            build node-24 "$source"
     done
-    [ "$(cd "$tree/dist" && echo */*)" = 'assets/a-2222bbbb.js assets/a-3333cccc.js migrations/a-3333cccc.js' ] || fail "$(find "$tree")"
+    [ "$(cd "$tree/dist" && echo */*)" = 'assets/a-2222bbbb.js assets/a-3333cccc.js migrations/a-3333cccc.js' ] ||
+        fail "$(find "$tree")"
     pass "node: the assets of one earlier release stay, and none of its server's code"
 }
 
@@ -119,12 +128,14 @@ test_pages() {
     PONTOON_SITE=. build node-24 "$source"
     [ "$(names_in "$tree")" = $'a\nindex.html' ] || fail "only the built pages should stay: $(names_in "$tree")"
     PONTOON_SITE=out/web build node-24 "$source"
-    [ "$(names_in "$tree")$(names_in "$tree/out/web")" = $'outa\nindex.html' ] || fail "only out/web should stay: $(find "$tree")"
+    [ "$(names_in "$tree")$(names_in "$tree/out/web")" = $'outa\nindex.html' ] ||
+        fail "only out/web should stay: $(find "$tree")"
     PONTOON_SITE=dist build_fails node-24 "$source" \
         'the build made no folder dist, which is [static] root in pontoon.toml; it wrote index.html in out/web'
     source_with package.json '{}' index.html top
     PONTOON_SITE=. PONTOON_BUNDLE='echo x >style.css' build node-24 "$source"
-    [ "$(names_in "$tree")" = $'index.html\npackage.json\nstyle.css' ] || fail "the source's own page should stay: $(names_in "$tree")"
+    [ "$(names_in "$tree")" = $'index.html\npackage.json\nstyle.css' ] ||
+        fail "the source's own page should stay: $(names_in "$tree")"
     source_with package.json '{}'
     PONTOON_SITE=. PONTOON_BUNDLE= build_fails node-24 "$source" 'the build wrote no index.html'
     pass "node: of a project that makes files, only these stay"

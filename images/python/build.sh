@@ -58,7 +58,8 @@ pinned_by() { # TOOL
 
 # The app's own steps may install further packages, so they get a copy.
 link_venv() { # KEY
-    [ -z "${PONTOON_COMMAND-}$has_hooks${PONTOON_BUNDLE-}" ] && cache_link .venv "$1" && export PYTHONDONTWRITEBYTECODE=1
+    [ -z "${PONTOON_COMMAND-}$has_hooks${PONTOON_BUNDLE-}" ] && cache_link .venv "$1" &&
+        export PYTHONDONTWRITEBYTECODE=1
 }
 
 # The venv holds no pip of its own: it would triple the bundle of a small app.

@@ -10,6 +10,7 @@ readonly hashed_folders='\.next/static|_next/static|_nuxt|_astro|_app/immutable'
 readonly in_hashed_folder=".*/($hashed_folders)/.*\.($code_endings|svg|png|jpe?g|gif|webp|avif)$compressed"
 # 8 or more hexadecimal digits, or 8 characters of base64.
 readonly hashed_name="[.-]([0-9a-f]{8,}(\.chunk)?|[[:alnum:]_-]{8})\.($code_endings)$compressed"
+readonly ends_with_word=".*[.-][a-z-]{8}\.($code_endings)$compressed"
 
 # Those of the source count only in a site that comes built. A server's own code must never come back.
 own_assets() {
@@ -19,7 +20,8 @@ own_assets() {
     [ "${1-}" != of-source ] || is_built=()
     find . -regextype posix-extended \
         \( -name node_modules -o -name vendor -o -name .venv -o -path "./build/server" \) -prune \
-        -o -type f "${is_built[@]}" \( -regex "$in_hashed_folder" -o -regex ".*/$public$hashed_name" \) -printf '%P\n'
+        -o -type f "${is_built[@]}" \
+        \( -regex "$in_hashed_folder" -o -regex ".*/$public$hashed_name" ! -regex "$ends_with_word" \) -printf '%P\n'
 }
 
 # shellcheck disable=SC2120 # only static sites pass it

@@ -15,8 +15,8 @@ use_toolchain() { # NAME VERSION [FOLDER [LEAST_VERSION]]
     step "Using $1 $2$origin"
     echo "$1 $2$origin" >>"$release/toolchains"
     printf '%s\n' "${4:-0}" "$2" | sort --version-sort --check=quiet ||
-        fail "the app needs $1 $4 or later, and this host has $2$origin. Ask for an earlier version, or get the newest" \
-            "with 'pontoon image build --force --runtime node-${2%%.*}' on this host"
+        fail "the app needs $1 $4 or later, and this host has $2$origin. Ask for an earlier version, or get" \
+            "the newest with 'pontoon image build --force --runtime node-${2%%.*}' on this host"
 }
 
 has_layers() { [ -n "${PONTOON_LAYERS-}" ] && has_cache; }

@@ -14,7 +14,9 @@ use super::languages::{self, Rules};
 use super::plan::{self, Plan};
 use super::platforms::{self, Import};
 use super::schedule::Schedule;
-use super::{Note, SourceError, database, java, locks, own_image, pitfalls, procfile, ruby, steps, versions, web};
+use super::{
+    Note, SourceError, database, java, locks, node, own_image, pitfalls, procfile, ruby, steps, versions, web,
+};
 
 /// What was detected in a source.
 #[derive(Debug, Clone, PartialEq)]
@@ -56,6 +58,8 @@ pub struct History {
     pub app: Option<AppName>,
     /// The names of those that it has.
     pub variables: BTreeSet<String>,
+    /// The commands of the cron jobs that were set for it outside of its source.
+    pub jobs: Vec<String>,
     /// Whether it keeps the behaviour of version 1.0, which had no defaults for frameworks and pruned less.
     pub keeps_former_defaults: bool,
     /// Whether agents of version 1.0 may have to build or run it.
@@ -129,13 +133,16 @@ fn with_manifest(
         default_build,
     };
     let plan = Plan::new(&app, &mut notes)?;
-    commands.extend(plan.web().map(|command| (ProcessName::web(), command.to_owned())));
+    commands.entry(ProcessName::web()).and_modify(|web| *web = plan.web(web));
     plan.defaults.iter().for_each(|defaults| defaults.add_to(&mut manifest));
     if rules.language == "python" {
         build.extend(plan.variables_of_level_6());
     }
 
     let mut settings = manifest.settings();
+    if rules.language == "node" && !is_site && !history.is_below_level_7 {
+        settings.env = node::variables_of_npm(files).into_iter().chain(settings.env).collect();
+    }
     for (name, job) in &settings.jobs {
         Schedule::of(job).map_err(|why| SourceError::Bad(format!("pontoon.toml: [cron.{name}] {why}")))?;
     }

@@ -49,6 +49,11 @@ pub(super) fn has_build(files: &Inspection) -> bool {
     files.has_file("package.json") && Package::of(files).map_or(true, has_build)
 }
 
+/// What `npm start` would give the app, which starts without npm.
+pub(super) fn variables_of_npm(files: &Inspection) -> Vec<(String, String)> {
+    Package::of(files).map(|package| package.variables()).unwrap_or_default()
+}
+
 pub(super) fn is_standalone_next(files: &Inspection) -> bool {
     frameworks::is_set(files, &["next.config.js", "next.config.mjs", "next.config.ts"], "output:standalone")
 }

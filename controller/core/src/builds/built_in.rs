@@ -21,7 +21,9 @@ fn is_built_in(release: &Release, name: &str) -> bool {
 fn outdated<'a>(state: &'a State, release: &'a Release) -> BTreeSet<&'a str> {
     let same_files = state.releases(&release.app).filter(|other| other.bundle == release.bundle);
     let same_files = Vec::from_iter(same_files.filter(|other| other.number <= release.number));
-    let built = same_files.iter().rfind(|other| matches!(other.reason, ReleaseReason::Deploy { .. }));
+    let deployed = same_files.iter().rfind(|other| matches!(other.reason, ReleaseReason::Deploy { .. }));
+    // A preview with variables of its own goes live as a second release of its build.
+    let built = deployed.and_then(|last| same_files.iter().find(|other| other.reason == last.reason));
     let Some(built) = built.or(same_files.first()) else { return BTreeSet::new() };
     // Sealed values of two apps cannot be compared.
     let is_of_other_app = release.settings.promoted_from.is_some();

@@ -193,6 +193,7 @@ pub(crate) fn history(state: &State, app: &AppName) -> History {
             || state.live_release(app).is_some_and(|release| !release.settings.has_framework_defaults),
         memory: own_size.map(|scale| scale.size.memory),
         most_memory: most,
+        jobs: state.app(app).iter().flat_map(|row| row.jobs.values()).map(|(job, _)| job.command.clone()).collect(),
         app: Some(app.clone()),
         variables: state.app(app).iter().flat_map(|row| row.env.keys()).cloned().collect(),
         runtime: state.releases(app).next_back().map(|release| release.settings.builder_of(release.language)),

@@ -57,6 +57,23 @@ impl Package {
         all.map(|(name, from)| (name.as_str(), from.as_str().unwrap_or_default()))
     }
 
+    /// Its name, its version and the plain values of its `config`, as npm passes them to scripts.
+    pub(crate) fn variables(&self) -> Vec<(String, String)> {
+        let config = self.0["config"].as_object().into_iter().flatten();
+        let config = config.map(|(key, value)| (format!("config_{key}"), value));
+        let variable = |(key, value): (String, &Value)| {
+            let text = value.as_str().map(str::to_owned).or(value.as_number().map(ToString::to_string))?;
+            let is_plain = key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') && !text.contains('\0');
+            is_plain.then(|| (format!("npm_package_{key}"), text))
+        };
+        ["name", "version"]
+            .map(|key| (key.to_owned(), &self.0[key]))
+            .into_iter()
+            .chain(config)
+            .filter_map(variable)
+            .collect()
+    }
+
     /// Whether the project uses a package, at run time or to develop.
     pub(crate) fn has(&self, package: &str) -> bool {
         ["dependencies", "devDependencies"].iter().any(|kind| self.0[kind].get(package).is_some())
@@ -93,7 +110,15 @@ impl Package {
         let is_build = |step: &str| called_script(step) == Some("build") || self.script("build") == Some(step);
         let steps: Vec<&str> = line.split("&&").map(str::trim).collect();
         let (last, before) = steps.split_last()?;
-        let mut needed: Vec<&str> = before.iter().copied().filter(|step| !is_build(step)).collect();
+        let cleans = |step: &str| {
+            let command = called_script(step).and_then(|name| self.script(name)).unwrap_or(step);
+            called_script(step) == Some("clean")
+                || command.split_whitespace().any(|word| ["rm", "rimraf", "del-cli"].contains(&word))
+        };
+        let (until_built, after) =
+            before.split_at(before.iter().rposition(|step| is_build(step)).map_or(0, |at| at + 1));
+        let mut needed = Vec::from_iter(until_built.iter().copied().filter(|step| !is_build(step) && !cleans(step)));
+        needed.extend(after);
         needed.push(last);
         Some(if needed.len() < steps.len() { needed.join(" && ") } else { line })
     }

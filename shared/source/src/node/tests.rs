@@ -9,7 +9,7 @@ fn detected(package: &str, others: Files) -> (String, String) {
     let files = [&[("package.json", package)], others].concat();
     let found = detect(&Inspection::from_files(&files), &Default::default())
         .unwrap_or_else(|error| panic!("{package}: {error}"));
-    let command = &found.processes.values().next().unwrap().command;
+    let command = found.processes.values().next().unwrap().command.trim_start_matches(crate::plan::LOAD_HTTPS_SCRIPT);
     assert_eq!(found.label(), "node-24", "{package}");
     let kind = if found.settings.builder.is_some() { "files: " } else { "" };
     (format!("{kind}{command}"), found.because)

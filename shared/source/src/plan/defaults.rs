@@ -19,6 +19,8 @@ pub(crate) struct Framework {
     start_secs: Option<u64>,
     /// Most make it believe the balancer about HTTPS and the client.
     env: &'static [(&'static str, &'static str)],
+    /// Whether it has no variable for that, and needs `images/steps/https.cjs`.
+    needs_https_script: bool,
     database: &'static [DatabaseVariables],
     /// The variables that its bundler writes into scripts.
     pub(super) built_in: Option<&'static str>,
@@ -42,6 +44,7 @@ const fn framework(name: &'static str, sign: Sign) -> Framework {
         memory: None,
         start_secs: None,
         env: &[],
+        needs_https_script: false,
         database: &[],
         built_in: None,
         build_secret: None,
@@ -75,10 +78,15 @@ static ALL: [Framework; 11] = [
     Framework {
         memory: Some(512),
         env: &[("HOST", "0.0.0.0")],
+        needs_https_script: true,
         built_in: Some("PUBLIC_*"),
         ..framework("Astro", Sign::NodePackage("@astrojs/node"))
     },
-    Framework { built_in: Some("VITE_*"), ..framework("React Router", Sign::NodePackage("@react-router/dev")) },
+    Framework {
+        needs_https_script: true,
+        built_in: Some("VITE_*"),
+        ..framework("React Router", Sign::NodePackage("@react-router/dev"))
+    },
     framework("NestJS", Sign::NodePackage("@nestjs/core")),
     Framework {
         name: "Quarkus",
@@ -127,6 +135,7 @@ pub(crate) struct Defaults {
     memory: Option<MemoryBytes>,
     start: Option<Duration>,
     env: Vec<(&'static str, &'static str)>,
+    pub(super) has_https_script: bool,
     pub(crate) database: &'static [DatabaseVariables],
     pub(super) build_secret: Option<&'static str>,
 }
@@ -141,13 +150,15 @@ impl Defaults {
         let framework = ALL.iter().find(|framework| framework.sign.fits(app))?;
         // They would hide those of an image.
         let is_ours = runtime.language != "dockerfile";
-        let env = if is_ours && !history.keeps_former_defaults { framework.env } else { &[] };
+        let takes_settings = is_ours && !history.keeps_former_defaults;
+        let env = if takes_settings { framework.env } else { &[] };
         let is_open = |name: &str| !manifest.env.contains_key(name);
         Some(Self {
             framework,
             memory: memory(app, framework, notes),
             start: if manifest.health.timeout.is_some() { None } else { framework.start_secs.map(Duration::from_secs) },
             env: env.iter().copied().filter(|(name, _)| is_open(name) && !history.variables.contains(*name)).collect(),
+            has_https_script: takes_settings && framework.needs_https_script,
             database: if history.keeps_former_defaults { &[] } else { framework.database },
             build_secret: framework.build_secret.filter(|name| is_ours && !history.is_below_level_7 && is_open(name)),
         })
@@ -168,6 +179,7 @@ impl Defaults {
         gets.extend(self.start.map(|start| format!("{} s to start", start.as_secs())));
         gets.extend(self.env.iter().map(|(name, value)| format!("{name}={value}")));
         gets.extend(self.build_secret.map(|name| format!("a random {name}")));
+        gets.extend(self.has_https_script.then(|| "a script that tells it of HTTPS".to_owned()));
         let defaults = (!gets.is_empty()).then(|| format!("its defaults: {}", gets.join(", ")));
         [format!("framework: {}", self.framework.name)].into_iter().chain(defaults).collect()
     }

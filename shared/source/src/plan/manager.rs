@@ -1,7 +1,7 @@
 //! The package manager of a package.json, and its version.
 
 use crate::node::package::Package;
-use crate::{Inspection, SourceError, versions};
+use crate::{Inspection, Note, SourceError, versions};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -82,6 +82,17 @@ impl Manager {
             _ => (Some(usual), lock.unwrap_or("default")),
         };
         Ok(Self { kind, version: version.map(str::to_owned), lock, because })
+    }
+
+    /// The lock file of another manager may be the one that is up to date.
+    pub(super) fn unused_lock(&self, files: &Inspection, folder: &str) -> Option<Note> {
+        let mut others = Kind::ALL.into_iter().filter(|kind| *kind != self.kind).flat_map(Kind::locks);
+        let other = others.find(|lock| files.has_file(&format!("{folder}{lock}")))?;
+        Some(Note::warning(format!(
+            "{folder}{other} is not used, since {} installs the packages; keep only one lock file, or choose with \
+             packageManager in package.json",
+            self.kind.name()
+        )))
     }
 
     /// Yarn 2 and later are another program than Yarn 1.

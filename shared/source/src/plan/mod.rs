@@ -20,6 +20,8 @@ use self::shipping::Shipping;
 use crate::procfile::Commands;
 use crate::{History, Inspection, Note, SourceError, dotnet, go, java, own_image};
 
+pub(crate) const LOAD_HTTPS_SCRIPT: &str = "export NODE_OPTIONS=\"-r /app/.pontoon/https.cjs $NODE_OPTIONS\" && ";
+
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
     pub(crate) defaults: Option<Defaults>,
@@ -53,6 +55,7 @@ pub(crate) struct App<'a> {
 impl Plan {
     pub(crate) fn new(app: &App<'_>, notes: &mut Vec<Note>) -> Result<Self, SourceError> {
         let (node, packages) = front_end::of(app, notes)?;
+        notes.extend(packages.iter().filter_map(|one| one.manager.unused_lock(app.files, &one.folder)));
         let defaults = Defaults::of(app, notes);
         let compile = match app.runtime.language {
             _ if app.manifest.build.command.is_some() => None,
@@ -72,9 +75,17 @@ impl Plan {
         Ok(Self { defaults, node, packages, compile, shipping, built_in, has_script })
     }
 
-    /// The command that starts what ships, if that is not the detected one.
-    pub(crate) fn web(&self) -> Option<&'static str> {
-        self.shipping.web()
+    /// The command that starts what ships.
+    pub(crate) fn web(&self, detected: &str) -> String {
+        let command = self.shipping.web().unwrap_or(detected);
+        match self.has_https_script() {
+            true => format!("{LOAD_HTTPS_SCRIPT}{command}"),
+            false => command.to_owned(),
+        }
+    }
+
+    fn has_https_script(&self) -> bool {
+        self.defaults.as_ref().is_some_and(|defaults| defaults.has_https_script)
     }
 
     pub(crate) fn builds_front_end(&self) -> bool {
@@ -99,6 +110,7 @@ impl Plan {
             Compile::GoPackages(packages) => ("PONTOON_PROGRAMS", packages.join("\n")),
         }));
         all.extend(self.shipping.variables());
+        all.extend(self.has_https_script().then(|| ("PONTOON_HTTPS", "1".to_owned())));
         all.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name.to_owned(), value)).collect()
     }
 

@@ -97,8 +97,8 @@ impl Shipping {
 }
 
 /// All that may run in a servo of the app, apart from one-offs.
-fn commands<'a>(App { manifest, commands, .. }: &App<'a>) -> Vec<&'a str> {
-    let others = [&manifest.deploy.postdeploy, &manifest.health.command].into_iter().flatten();
+fn commands<'a>(App { manifest, commands, history, .. }: &App<'a>) -> Vec<&'a str> {
+    let others = [&manifest.deploy.postdeploy, &manifest.health.command].into_iter().flatten().chain(&history.jobs);
     commands.values().chain(others).chain(manifest.cron.values().map(|job| &job.command)).map(String::as_str).collect()
 }
 
@@ -127,7 +127,8 @@ fn words<'a>(files: &'a Inspection, commands: Vec<&'a str>, generous: bool) -> B
         for command in text.split(['&', '|', ';', '\n']) {
             let mut is_after_runner = generous;
             for word in command.split(|c: char| !c.is_alphanumeric() && !"_.:@/-".contains(c)) {
-                let script = files.text(word.trim_start_matches("./")).filter(|text| text.starts_with("#!"));
+                let script = files.text(word.trim_start_matches("./"));
+                let script = script.filter(|text| word.ends_with(".sh") || text.starts_with("#!"));
                 if (is_after_runner || script.is_some()) && called.insert(word) {
                     let names = ["pre", "", "post"].map(|when| format!("{when}{}", word.trim_start_matches("npm:")));
                     open.extend(

@@ -157,3 +157,18 @@ fn an_app_gets_the_version_that_it_asks_for() {
         assert_eq!(variable(&server(&format!(r#""engines": {{"node": "{range}"}},"#), &[]), "NODE_AT_LEAST"), least);
     }
 }
+
+#[test]
+fn a_start_without_npm_keeps_the_built_files_and_gets_its_variables() {
+    let scripts = r#""scripts": {"build": "tsc", "start": "rm -rf dist && tsc && rm a.pid && node dist"},"#;
+    let detected = server(&format!(r#"{scripts} "version": "1.2.0", "config": {{"size": 3}},"#), &[]);
+    assert_eq!(detected.processes.values().next().unwrap().command, "rm a.pid && node dist");
+    assert_eq!(Vec::from_iter(detected.settings.env.values()), ["3", "1.2.0"]);
+}
+
+#[test]
+fn cron_jobs_outside_of_the_source_keep_what_they_run() {
+    let history = History { jobs: vec!["sh scripts/report.sh".into()], ..History::default() };
+    let detected = with(&history, &[NEXT, STANDALONE, ("scripts/report.sh", "npx tsx report.ts")]);
+    assert!(variable(&detected, "RUNS").contains("tsx"));
+}

@@ -517,7 +517,10 @@ fn plans_follow_the_start_command_the_lock_file_and_the_framework() {
 
     let astro =
         r#"{"scripts": {"start": "./migrate && node dist/server/entry.mjs"}, "dependencies": {"@astrojs/node": "9"}}"#;
-    assert_eq!(web(&plan(&[("package.json", astro)])), "./migrate && HOST=0.0.0.0 node dist/server/entry.mjs");
+    assert_eq!(
+        web(&plan(&[("package.json", astro)])),
+        format!("{}./migrate && HOST=0.0.0.0 node dist/server/entry.mjs", crate::plan::LOAD_HTTPS_SCRIPT)
+    );
 }
 
 #[test]
