@@ -6,7 +6,8 @@
     <Connector port="${pontoon.port}" maxThreads="150" keepAliveTimeout="120000" maxKeepAliveRequests="-1"/>
     <Engine name="Catalina" defaultHost="localhost">
       <!-- Only balancers connect to servos, and they say what the client used. -->
-      <Valve className="org.apache.catalina.valves.RemoteIpValve" internalProxies=".*" protocolHeader="X-Forwarded-Proto"/>
+      <Valve className="org.apache.catalina.valves.RemoteIpValve" internalProxies=".*" protocolHeader="X-Forwarded-Proto"
+             portHeader="X-Forwarded-Port"/>
       <Host name="localhost" appBase="webapps" autoDeploy="false" deployOnStartup="false">
         <Valve className="org.apache.catalina.valves.ErrorReportValve" showServerInfo="false" showReport="false"/>
         <Context path="" docBase="${pontoon.war}">

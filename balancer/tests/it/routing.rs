@@ -60,6 +60,7 @@ async fn hop_by_hop_headers_are_removed_and_the_client_is_reported() {
     assert_eq!(seen.header("x-forwarded-for"), Some("127.0.0.1"));
     assert_eq!(seen.header("x-forwarded-proto"), Some("http"));
     assert_eq!(seen.header("x-forwarded-host"), Some("a.example:8000"));
+    assert_eq!(seen.all("x-forwarded-port"), ["8000"]);
     assert_eq!(seen.header("x-request-id").map(str::len), Some(32));
     assert_eq!(seen.header("cookie"), Some("c=1"));
     for gone in ["x-mine", "te", "connection"] {

@@ -192,6 +192,10 @@ fn describe_client(to: &mut Vec<u8>, client: &Client, host: &[u8], summary: &Hea
     to.extend_from_slice(client.scheme().as_bytes());
     to.extend_from_slice(b"\r\nx-forwarded-host: ");
     to.extend_from_slice(host);
+    if let Some(port) = crate::proxy::request::headers::unusual_port(host) {
+        to.extend_from_slice(b"\r\nx-forwarded-port: ");
+        to.extend_from_slice(port);
+    }
     to.extend_from_slice(b"\r\nforwarded: ");
     let [before, behind] = client.forwarded();
     to.extend_from_slice(before.as_bytes());

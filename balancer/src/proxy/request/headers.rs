@@ -106,6 +106,10 @@ pub(crate) fn describe_client(headers: &mut HeaderMap, client: &Client) {
             headers.insert(name, value);
         }
     }
+    let port = headers.get(X_FORWARDED_HOST).and_then(|host| unusual_port(host.as_bytes()));
+    if let Some(port) = port.and_then(|port| HeaderValue::from_bytes(port).ok()) {
+        headers.entry(X_FORWARDED_PORT).or_insert(port);
+    }
     if !headers.contains_key(&X_REQUEST_ID)
         && let Ok(id) = HeaderValue::try_from(format!("{:032x}", rand::random::<u128>()))
     {
@@ -117,6 +121,12 @@ pub(crate) fn describe_client(headers: &mut HeaderMap, client: &Client) {
     headers.remove(HOP);
     // The balancer has answered it already: the body follows without waiting.
     headers.remove(header::EXPECT);
+}
+
+/// The port in a host, unless it is 80 or 443. Tomcat takes it only from `X-Forwarded-Port`.
+pub(crate) fn unusual_port(host: &[u8]) -> Option<&[u8]> {
+    let (name, port) = host.split_at(host.iter().rposition(|byte| !byte.is_ascii_digit())? + 1);
+    (name.ends_with(b":") && !matches!(port, b"" | b"80" | b"443")).then_some(port)
 }
 
 /// The host was validated and contains no quote.

@@ -91,7 +91,10 @@ static ALL: [Framework; 11] = [
     Framework {
         name: "Quarkus",
         sign: Sign::JavaGroup("io.quarkus"),
-        env: &[("QUARKUS_HTTP_PROXY_PROXY_ADDRESS_FORWARDING", "true")],
+        env: &[
+            ("QUARKUS_HTTP_PROXY_PROXY_ADDRESS_FORWARDING", "true"),
+            ("QUARKUS_HTTP_PROXY_ENABLE_FORWARDED_HOST", "true"),
+        ],
         database: &[DatabaseVariables::Jdbc, DatabaseVariables::Quarkus],
         ..JAVA
     },
