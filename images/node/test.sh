@@ -76,6 +76,12 @@ test_reuse() {
     [ "$(shipped)" = 'debug isexe ms which' ] || fail "the start command's program is missing: $(shipped)"
     pass "node: a package that the build has changed ships so, and is not reused"
 
+    for _ in first second; do
+        PONTOON_INSTALL="$npm_install && touch worker.js" build node-24 "$source"
+        [ -e "$tree/worker.js" ] || fail "what the installation writes into the app is missing: $output"
+    done
+    pass "node: an installation that writes into the app runs in every build"
+
     source_with_packages .next 'a file where a cache was'
     GREETING='good day to all' PONTOON_VARIABLES='GREETING SSL_CERT_FILE' PONTOON_BUNDLE='echo "$GREETING" >made.js' \
         build node-24 "$source"

@@ -70,17 +70,19 @@ ship_manager() {
 }
 
 install_node_packages() {
-    local key name
+    local key name marker=$HOME/installing
+    touch "$marker"
     key=$(node_tool inputs | cat - "${release:?}/toolchains" | cache_key)
     if [ -n "${PONTOON_REUSE-}" ] && node_tool reuse "$key"; then
         step "Packages unchanged since the last build"
         run_planned "${PONTOON_AFTER_REUSE-}"
-        return
+        ! node_tool is-complete "$marker" || return 0
+        note "installing them all the same, since that writes files into the app"
     fi
     node_tool clear
     for name in npm bun yarn pnpm; do cache_folder $name >/dev/null; done
     run_planned "$PONTOON_INSTALL"
-    node_tool record "$key"
+    node_tool record "$key" "$marker"
 }
 
 # Installs the packages, if the plan has a package.json.

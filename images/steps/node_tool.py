@@ -85,6 +85,8 @@ def main(command: str, *arguments: str) -> None:
         print_inputs()
     elif command == "reuse":
         sys.exit(0 if workspace.reuse(*arguments) else 1)
+    elif command == "is-complete":
+        sys.exit(0 if workspace.is_complete(*arguments) else 1)
     elif command == "clear":
         workspace.clear()
     elif command == "record":

@@ -19,6 +19,7 @@ AMONG_PACKAGES = r"node_modules/\.(cache/(?!.*(puppeteer|playwright))[^/]+|vite|
 CACHE = re.compile(f"/({'|'.join([AMONG_PACKAGES, *map(re.escape, os.environ.get('PONTOON_CACHES', '').split())])})$")
 # What a build writes anew without changing any package.
 GENERATED = re.compile(r"/node_modules/\.(prisma|nitro|package-lock\.json|yarn-|modules\.yaml|pnpm-workspace-state)")
+OF_MANAGER = re.compile(r"/(\.yarn/.*|\.yarnrc\.yml|[^/]*\.lockb?|package(-lock)?\.json|pnpm-[a-z]*\.yaml)$")
 MOST_CACHE_BYTES = 2 << 30
 
 
@@ -34,13 +35,15 @@ class Installed:
     roots: list[str]
     # By path, as `stamp` says.
     stamps: dict[str, str]
+    # Files of the project that scripts have written meanwhile.
+    written: list[str]
 
     @staticmethod
     def read() -> Installed:
         try:
             return Installed(**json.loads(RECORD.read_bytes()))
         except (OSError, ValueError, TypeError):
-            return Installed("", "", [], {})
+            return Installed("", "", [], {}, [])
 
 
 def walk(top: str, enters: Callable[[str], bool]) -> Iterator[os.DirEntry[str]]:
@@ -111,10 +114,23 @@ def clear() -> None:
     remove([*Installed.read().roots, f"{PROJECT}/node_modules"])
 
 
-def record(key: str) -> None:
+def written_since(marker: str) -> list[str]:
+    began = os.stat(marker).st_ctime_ns
+    files = (entry for entry in walk(APP, is_own) if not entry.is_dir() and not OF_MANAGER.search(entry.path))
+    return [entry.path for entry in files if entry.stat(follow_symlinks=False).st_ctime_ns > began]
+
+
+def record(key: str, marker: str) -> None:
     RECORD.parent.mkdir(parents=True, exist_ok=True)
     roots = package_roots()
-    RECORD.write_text(json.dumps(vars(Installed(os.urandom(16).hex(), key, roots, stamps_below(roots)))))
+    installed = Installed(os.urandom(16).hex(), key, roots, stamps_below(roots), written_since(marker))
+    RECORD.write_text(json.dumps(vars(installed)))
+
+
+def is_complete(marker: str) -> bool:
+    """False if the script of a package has written into the project, which only an installation does again."""
+    written = set(Installed.read().written)
+    return not written or written <= set(written_since(marker))
 
 
 def reuse(key: str) -> bool:
