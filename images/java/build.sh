@@ -149,6 +149,9 @@ MAVEN_USER_HOME=$(cache_folder maven)
 GRADLE_USER_HOME=$(cache_folder gradle)
 options=$(java_options) || fail "Java cannot read the certificates in $SSL_CERT_FILE; its message is above"
 export MAVEN_USER_HOME GRADLE_USER_HOME JAVA_TOOL_OPTIONS="${options//$'\n'/ }"
+# As `mvn clean` would, which needs a plugin: what came with the source may be of an older version.
+[ -z "${PONTOON_COMPILE-}" ] || find . -name node_modules -prune -o -name pom.xml -printf '%h/target\0' | sort -z |
+    xargs -0r rm -rf
 run_hook pre_compile
 build_front_end
 keep_previous_assets

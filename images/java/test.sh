@@ -24,10 +24,11 @@ test_java() {
     runtime_with java-21 libmaven-{compiler,jar,resources,war}-plugin-java libsurefire-java
     offline=$runtime
 
-    source_with settings.xml "$(settings)"
+    source_with settings.xml "$(settings)" target/classes/stale 'from an earlier build'
     cp -R "$examples/java-hello/." "$source"
     build "$offline" "$source"
     output_has 'bin/web starts target/java-hello-1.0.jar'
+    [ ! -e "$tree/target/classes/stale" ] || fail "a file of an earlier build ships"
     serve java-21 bin/web
     expect_status /up 200
     expect_status /nothing 404

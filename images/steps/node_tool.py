@@ -39,6 +39,8 @@ def left_out(installed: Installed, note: Path) -> set[str]:
     unused, tool = node_modules.only_for_development(projects, set(words), needed)
     if tool:
         note.write_text(f"keeping the development packages, since a command of the app runs {tool}")
+    elif unused:
+        note.write_text("leaving out the development packages; if the app needs one, write prune = false under [build]")
     return {folder for folder in unused if "/node_modules/" in folder}
 
 
