@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::Path;
 
-use pontoon_model::BuildReport;
+use pontoon_model::ScriptReport;
 use tar::Archive;
 
 use super::archive::ArchiveError;
@@ -24,7 +24,7 @@ pub(crate) struct Handover {
     pub(crate) files: Option<Split>,
     /// The paths of archives, by their position from below.
     pub(crate) layers: BTreeMap<u8, String>,
-    pub(crate) report: BuildReport,
+    pub(crate) report: ScriptReport,
 }
 
 /// `folders` and `to` are as for [`layers::split`].

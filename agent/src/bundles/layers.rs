@@ -59,8 +59,8 @@ fn packer(to: &Path) -> Result<Packer, ArchiveError> {
     Ok(builder)
 }
 
-/// Splits the archive of a folder, perhaps named `top`, which belongs at `within` in the app, into files in `to`. `None` if a hard link
-/// would lead from one layer to another, which Docker cannot load.
+/// Splits the archive of a folder, perhaps named `top`, which belongs at `within` in the app, into files in `to`.
+/// `None` if a hard link would lead from one layer to another, which Docker cannot load.
 pub(crate) fn split(
     from: impl Read,
     top: Option<&str>,

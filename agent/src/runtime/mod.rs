@@ -125,7 +125,7 @@ pub struct BuildJob {
     /// Set by a build whose image comes from a registry.
     pub(crate) tag: Arc<OnceLock<ImageTag>>,
     /// Set by a build that runs a script of ours.
-    pub(crate) report: Arc<OnceLock<pontoon_model::BuildReport>>,
+    pub(crate) report: Arc<OnceLock<pontoon_model::ScriptReport>>,
 }
 
 /// A command to run beside the processes of a servo, for a terminal session.

@@ -16,7 +16,7 @@ fn deploy(world: &mut World) -> BuildSpec {
     world.settle();
     let spec = assignment(&world.state, &name("a")).builds.remove(0);
     assert!(spec.previous.is_none_or(|bundle| view::needs_blob(&world.state, &name("a"), &bundle.digest)));
-    let report = Some(BuildReport { toolchains: vec!["Node.js 24.1.0".into()], built_in: vec!["API".into()] });
+    let report = Some(ScriptReport { toolchains: vec!["Node.js 24.1.0".into()], built_in: vec!["API".into()] });
     let (outcome, facts) = (BuildOutcome::Succeeded { bundle: blob() }, BuildFacts { report, ..Default::default() });
     world.apply(EndBuild { host: name("a"), build, outcome, facts }).unwrap();
     world.converge();

@@ -48,7 +48,7 @@ pub use base::names::{
 };
 pub use base::time::Timestamp;
 pub use base::units::{CpuMillis, MemoryBytes};
-pub use builds::build::{Build, BuildFacts, BuildOutcome, BuildReport, BuildState, ImageFacts, ImageTag};
+pub use builds::build::{Build, BuildFacts, BuildOutcome, BuildState, ImageFacts, ImageTag, ScriptReport};
 pub use builds::commit::Commit;
 pub use builds::git;
 pub use builds::runtime::Runtime;

@@ -10,7 +10,6 @@ use pontoon_model::wire::{self, Wire};
 use pontoon_model::*;
 
 use crate::drills::{Isolate, IsolateReply};
-use crate::BuildReport;
 use crate::*;
 
 fn name<T: std::str::FromStr<Err = InvalidName>>(text: &str) -> T {

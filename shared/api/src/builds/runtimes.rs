@@ -59,7 +59,7 @@ impl Known {
         }
     }
 
-    /// Whether its makers no longer fix it in a month such as `2027-01`. The list has all that they did when it was made.
+    /// Whether its makers no longer fix it in a month such as `2027-01`. Unlisted older ones have all ended.
     pub fn has_ended(&self, month: &str) -> bool {
         match self.listed_as {
             Some(_) => self.last_month.is_some_and(|last| last < month),

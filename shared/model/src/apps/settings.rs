@@ -158,7 +158,7 @@ pub struct ReleaseSettings {
     /// Not set for apps that went live before there were any: they could change what these do.
     #[since(7)]
     pub has_framework_defaults: bool,
-    /// As [`crate::BuildReport::toolchains`].
+    /// As [`crate::ScriptReport::toolchains`].
     #[since(7)]
     pub toolchains: Vec<String>,
     /// The variables whose values are in the built files. A last `*` stands for any rest of the name.

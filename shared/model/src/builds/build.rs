@@ -97,13 +97,13 @@ pub struct BuildFacts {
     pub image: Option<ImageFacts>,
     /// Only if [`BuildSpec::wants_report`](crate::BuildSpec::wants_report).
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub report: Option<BuildReport>,
+    pub report: Option<ScriptReport>,
 }
 
 /// What a build script has observed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct BuildReport {
+pub struct ScriptReport {
     /// For people: exact versions and their origins, as in `Node.js 24.16.0 from node:24-slim`.
     pub toolchains: Vec<String>,
     /// The app's variables whose values it has found in the built files.
