@@ -5,14 +5,14 @@
 # usage: hack/test-toolchains.sh [RUNTIME]...     of node-25, go-1.25, java-11 and dotnet-9.0; by default all
 set -euo pipefail
 cd "$(dirname "$0")/.."
-command -v docker-registry >/dev/null || apt-get install -qq --yes --no-install-recommends docker-registry >/dev/null
+program=$(python3 -Bc 'from testbed.differential import tools; print(tools.registry())' | tail -n 1)
 
 work=$(mktemp -d)
 port=$(python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])')
 readonly work registry=127.0.0.1:$port
 export PONTOON_IMAGE_REGISTRY=$registry PONTOON_DOTNET_REGISTRY=$registry
 echo "{version: 0.1, storage: {filesystem: {rootdirectory: $work}}, http: {addr: '$registry'}}" >"$work/config.yml"
-docker-registry serve "$work/config.yml" >"$work/registry.log" 2>&1 &
+"$program" serve "$work/config.yml" >"$work/registry.log" 2>&1 &
 server=$!
 trap 'kill $server; rm -rf "$work"' EXIT
 

@@ -61,8 +61,12 @@ copy_from_conda_forge() { # PACKAGE FOLDER_IN_IMAGE TO
     local home=${HOME:-$work} prefix=$3.conda
     # The agent's systemd unit hides the home folder.
     [ -w "$home" ] || home=$work
-    quietly "installing $1 from conda-forge" env HOME="$home" timeout $conda_seconds micromamba create --yes --quiet \
-        --always-copy --override-channels --channel conda-forge --prefix "$prefix" --relocate-prefix "$2" "$1"
+    HOME=$home timeout $conda_seconds micromamba create --yes --always-copy --override-channels --channel conda-forge \
+        --prefix "$prefix" --relocate-prefix "$2" "$1" >"$prefix.log" 2>&1 </dev/null || {
+        show_end "$prefix.log"
+        die "neither its makers' image nor conda-forge gave $1 ($(tail -n 1 "$prefix.log")). Ask for another" \
+            "version, or let this host reach the registry"
+    }
     case $1 in
         # The rest is libraries that Debian has, too.
         dotnet*) mv "$prefix/lib/dotnet" "$3" ;;

@@ -107,7 +107,8 @@ test_cache_keeps_three() {
 test_official_image() {
     local images=$work/images
     cp -R "$here" "$images"
-    printf '%s\n' 'python-0 python 0 pontoon-test/python:slim' 'python-1 python 1 localhost:1/python:slim' >>"$images/runtimes"
+    printf '%s\n' 'python-0 python 0 pontoon-test/python:slim' 'python-1 python 1 localhost:1/python:slim' \
+        'python-2 python 3.12 localhost:1/python:slim' >>"$images/runtimes"
     "$docker" build --tag pontoon-test/python:slim - >"$work/log" 2>&1 <<'RECIPE' || fail "$(tail "$work/log")"
 FROM pontoon/base:trixie
 RUN apt-get update && apt-get install --yes --no-install-recommends python3 python3-pip python3-venv \
@@ -119,9 +120,13 @@ RECIPE
     build python-0 "$source"
     [ "$(in_servo python-0 'python main.py')" = 'from /usr/local' ] || fail "$(in_servo python-0 'python main.py')"
     if "$images/build.sh" --runtime python-1 >"$work/log" 2>&1; then fail "an image that cannot be pulled should be missed"; fi
-    grep -q 'python 1 comes from the image localhost:1/python:slim, .*there are python-3.13, python-3.11$' "$work/log" || fail "$(cat "$work/log")"
-    "$docker" image rm pontoon/build-python-0:1 pontoon/run-python-0:1 pontoon-test/python:slim >/dev/null
-    pass "python: a version that only an official image has"
+    grep -q 'nor conda-forge gave python=1' "$work/log" || fail "$(cat "$work/log")"
+    "$images/build.sh" --runtime python-2 >"$work/log" 2>&1 || fail "$(tail "$work/log")"
+    build python-2 "$source"
+    output_has ' from conda-forge'
+    [ "$(in_servo python-2 'python main.py')" = 'from /opt/python' ] || fail "$(in_servo python-2 'python main.py')"
+    "$docker" image rm pontoon/{build,run}-python-{0,2}:1 pontoon-test/python:slim >/dev/null
+    pass "python: a version that Debian lacks, from an official image or from conda-forge"
 }
 
 # As Render's and Heroku's instructions have them.
