@@ -69,6 +69,15 @@ test_reuse() {
     [ -z "$(find "$tree" -name gone.js -o -name stale -o -name added)" ] || fail "files of the earlier build ship"
     pass "node: packages and caches stay for the next build, and nothing else"
 
+    for page in 1 2 3; do
+        first=$(layers)
+        PONTOON_BUNDLE="mkdir -p server/chunks && cd \$_ && seq 20000 >react.js && seq $page 30000 >page.js" \
+            build node-24 "$source"
+    done
+    [[ $(layers) = "$first" && $first = *chunks* && $(head -qn 1 "$tree"/server/chunks/* | xargs) = '3 1' ]] ||
+        fail "only the chunk that changes should be packed again: $(layers)"
+    pass "node: lasting chunks of a server are a layer"
+
     for _ in reused installed; do
         PONTOON_RUNS=node-which PONTOON_BUNDLE='echo //patched >>node_modules/ms/index.js' build node-24 "$source"
         [ "$(grep -c patched "$tree/node_modules/ms/index.js")" = 1 ] || fail "the patch should be there once: $output"

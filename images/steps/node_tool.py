@@ -20,6 +20,10 @@ INSTALL_FILES = re.compile(
 INSTALL_VARIABLES = re.compile(r"(NPM|YARN|PNPM|BUN|PRISMA|PUPPETEER|PLAYWRIGHT|SHARP)_|PONTOON_INSTALL", re.IGNORECASE)
 # Shorter values, such as `production`, occur in code by chance.
 SHORTEST_VALUE = 11
+# Bundlers copy packages into large chunks, which stay the same while the app's own code changes. Those for browsers
+# keep their dates, which a layer would not.
+SERVER_CHUNK = re.compile(r"/server/(vendor-)?chunks/.*\.(m?js|map)$")
+LARGE_BYTES = 32 << 10
 
 
 def print_inputs() -> None:
@@ -56,8 +60,34 @@ def built_in_variables(files: list[str], started: int) -> set[str]:
     return found
 
 
+def write_list(file: Path, paths: list[str]) -> None:
+    """For tar. Docker gives a folder to root if a layer has something in it, and not the folder itself."""
+    top, listed = os.getcwd(), set(paths)
+    listed |= workspace.with_parents(set(map(os.path.dirname, paths)) - listed)
+    inside = sorted(path[len(top) + 1 :] for path in listed if path.startswith(f"{top}/"))
+    file.write_bytes(b"".join(os.fsencode(path) + b"\0" for path in inside))
+
+
+def write_layer(file: Path, paths: list[str], content: bytes) -> None:
+    write_list(file, paths)
+    file.with_suffix(".key").write_text(hashlib.sha256(file.read_bytes() + content).hexdigest()[:32])
+
+
+def lasting_chunks(files: list[str]) -> dict[str, str]:
+    """The large chunks that all builds with these packages have had, with their digests."""
+    large = (path for path in files if SERVER_CHUNK.search(path) and os.lstat(path).st_size >= LARGE_BYTES)
+    chunks = {path: hashlib.sha256(Path(path).read_bytes()).hexdigest() for path in sorted(large)}
+    record = workspace.RECORD.with_name("chunks")
+    earlier = set(record.read_text().split()) if record.exists() else set()
+    # If none has lasted, this build is the new beginning.
+    chunks = {path: digest for path, digest in chunks.items() if digest in earlier} or chunks
+    if record.parent.exists():
+        record.write_text(" ".join(chunks.values()))
+    return chunks
+
+
 def select(lists: Path, started: int) -> None:
-    """Lists the files below the working directory that ship: packages as they were installed, and all others."""
+    """Lists the files below the working directory that ship: packages as installed, large chunks, and the rest."""
     top, installed = os.getcwd(), Installed.read()
     unused = left_out(installed, lists / "note") if top == workspace.APP else set()
     packages: list[str] = []
@@ -70,13 +100,10 @@ def select(lists: Path, started: int) -> None:
             files.append(path)
         elif not entry.is_symlink() or unused.isdisjoint(workspace.with_parents({os.path.realpath(path)})):
             packages.append(path)
-    # Docker gives a folder to root if a layer has something in it, and not the folder itself.
-    files += workspace.with_parents(set(map(os.path.dirname, files)))
-    for name, paths in (("files", files), ("packages", packages)):
-        inside = sorted({path[len(top) + 1 :] for path in paths if path.startswith(f"{top}/")})
-        (lists / name).write_bytes(b"".join(os.fsencode(path) + b"\0" for path in inside))
-    content = "\0".join([installed.id, *packages])
-    (lists / "packages.key").write_text(hashlib.sha256(os.fsencode(content)).hexdigest()[:32])
+    chunks = lasting_chunks(files)
+    write_layer(lists / "packages", packages, installed.id.encode())
+    write_layer(lists / "chunks", list(chunks), "".join(chunks.values()).encode())
+    write_list(lists / "files", list(set(files) - set(chunks)))
     print(*sorted(built_in_variables(files, started)))
 
 

@@ -45,14 +45,17 @@ ship_as_layer() { # FOLDER
 
 # /app keeps packages and caches for the next build, so the release is a selection of its files.
 pack_workspace() {
+    local name
     local -a listed=(--null --no-recursion --files-from)
     node_tool select "$HOME" "${started:?}" >"$release/variables"
     [ ! -s "$HOME/note" ] || note "$(cat "$HOME/note")"
-    if [ -s "$HOME/packages" ] && has_layers; then
-        add_layer packages "$(cat "$HOME/packages.key")" "${listed[@]}" "$HOME/packages"
-    else
-        sort --zero-terminated --unique --output "$HOME/files" "$HOME/files" "$HOME/packages"
-    fi
+    for name in packages chunks; do
+        if [ -s "$HOME/$name" ] && has_layers; then
+            add_layer $name "$(cat "$HOME/$name.key")" "${listed[@]}" "$HOME/$name"
+        else
+            sort --zero-terminated --unique --output "$HOME/files" "$HOME/files" "$HOME/$name"
+        fi
+    done
     tar --create --hard-dereference --file "$release/app.tar" "${listed[@]}" "$HOME/files" ||
         fail "could not pack the app; the message of tar is above"
 }
