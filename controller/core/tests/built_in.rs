@@ -54,3 +54,16 @@ fn a_build_knows_the_domain_and_the_live_bundle() {
     assert_eq!((spec.previous, spec.env[ServoSpec::DOMAIN].as_str()), (Some(blob()), "shop.example.org"));
     assert_eq!(world.state.live_release(&name("shop")).unwrap().settings.toolchains, ["Node.js 24.1.0"]);
 }
+
+#[test]
+fn a_preview_whose_own_variable_is_in_its_files_is_not_promoted() {
+    for (variable, is_promoted) in [("VITE_API", false), ("DATABASE_URL", true)] {
+        let mut world = world();
+        deploy(&mut world);
+        let (env, own_variables) = ([(variable.into(), "staging".into())].into(), [variable.into()].into());
+        world.build_preview(&name("shop"), PreviewPlan { env, own_variables, ..Default::default() }).unwrap();
+        world.converge();
+        let outcome = world.apply(EndSideRelease { app: name("shop"), release: ReleaseNumber(2), promote: true });
+        assert_eq!(outcome.is_ok(), is_promoted, "{outcome:?}");
+    }
+}

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use pontoon_model::{Release, ReleaseReason};
 
+use crate::level::BUILD_PLANS;
+use crate::outcome::Rejected;
 use crate::state::State;
 
 /// Only bundlers read these. They also count for releases that have no list.
@@ -15,6 +17,19 @@ fn is_built_in(release: &Release, name: &str) -> bool {
     let always = if is_image || settings.build_without_variables { &[][..] } else { &ALWAYS };
     let mut patterns = settings.built_in.iter().map(String::as_str).chain(always.iter().copied());
     patterns.any(|pattern| pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start)))
+}
+
+/// The variables of a preview are for it alone.
+pub(crate) fn check_promotion(state: &State, preview: &Release) -> Result<(), Rejected> {
+    let mut own = preview.settings.preview.iter().flat_map(|plan| &plan.own_variables);
+    match own.find(|name| is_built_in(preview, name)) {
+        Some(name) if state.feature_level() >= BUILD_PLANS => Err(Rejected::conflict(format!(
+            "{} was built with the preview's own {name}, which all visitors would get; deploy its source without \
+             --preview instead",
+            preview.number
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Those whose value in the release is not the one that it was built with.
