@@ -158,7 +158,8 @@ def compose_file(visitor: Visitor) -> None:
     visitor.in_dialog("Import into data", {"Archive": "data.tar"})
     visitor.until("finished importing")
     visitor.send("Take a snapshot")
-    visitor.until("Restore snapshot 1")
+    # The files that the import has replaced have number 1.
+    visitor.until("Restore snapshot 2")
     visitor.check()
     visitor.open(visitor.page.get_by_role("link", name="Files").first.get_attribute("href"))
     visitor.press("link", "data/")
