@@ -116,6 +116,8 @@ install_with_pipenv() {
         pipenv lock 2>&1 | indent || fail "pipenv could not read Pipfile; its message is above"
     fi
     pipenv requirements --hash >"$HOME/requirements.txt" || fail "pipenv could not read Pipfile.lock"
+    # Locking leaves a file of this name, with the path of pipenv's own environment.
+    rm -rf .venv
     make_venv
     into_venv --requirement "$HOME/requirements.txt" || fail "pip could not install the packages of Pipfile.lock; its message is above"
 }
