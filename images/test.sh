@@ -5,7 +5,7 @@
 # usage: test.sh [FOLDER]...     only the runtimes of these folders; without them, what new apps get most often
 #        test.sh --list-others   prints the folders that are only tested when they are named
 set -euo pipefail
-export LC_ALL=C
+export LC_ALL=C PONTOON_VARIABLES=
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 examples=$here/../examples

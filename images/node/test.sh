@@ -16,6 +16,7 @@ test_node() {
     serve node-24 'npm start'
     expect_status /up 200
     pass "node: node-hello builds, serves and stops; npm start works"
+    (unset PONTOON_VARIABLES; build_fails node-24 "$examples/node-hello" 'a later Pontoon has made this build image')
     PONTOON_NODE_AT_LEAST=24.999.0 build_fails node-24 "$examples/node-hello" 'the app needs Node.js 24.999.0 or later'
 
     local -x PONTOON_INSTALL=$npm_install PONTOON_BUNDLE='npm run build'

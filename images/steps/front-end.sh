@@ -85,8 +85,17 @@ install_node_packages() {
     node_tool record "$key" "$marker"
 }
 
+# After `upgrade --back`, an agent finds this image, but passes no plan: nothing would be installed or compiled.
+refuse_released_agent() {
+    [ -z "${PONTOON_VARIABLES+set}" ] || return 0
+    [[ -f package.json || -f go.mod || -f go.work || -f pom.xml || -f gradlew ]] || return 0
+    fail "a later Pontoon has made this build image. Run 'pontoon image build --runtime NAME' on this host, with the" \
+        "runtime that the deploy has named, and deploy again"
+}
+
 # Installs the packages, if the plan has a package.json.
 prepare_front_end() {
+    refuse_released_agent
     [ -n "${PONTOON_PACKAGES-}" ] || return 0
     export NODE_ENV=${NODE_ENV:-production}
     cd "/app/$PONTOON_PACKAGES" || fail "the source has no folder $PONTOON_PACKAGES"
