@@ -119,6 +119,9 @@ pub(super) async fn collect_garbage(engine: &Docker, keep: Vec<Digest>, is_low: 
         .skip(kept_newest)
         .filter(|(created, _)| u64::try_from(*created).unwrap_or(0) < oldest);
     for (_, image) in unwanted {
+        if was_just_named(engine, &image).await {
+            continue;
+        }
         // Without force, Docker refuses to remove images that are in use, for example by another agent.
         match engine.remove_image(&image, Some(RemoveImageOptionsBuilder::default().build()), None).await {
             Ok(_) => tracing::info!(image, "removed the image of an unused bundle"),
@@ -126,6 +129,13 @@ pub(super) async fn collect_garbage(engine: &Docker, keep: Vec<Digest>, is_low: 
         }
     }
     Ok(())
+}
+
+/// A build whose steps were all cached gives an image with the date of an earlier one.
+async fn was_just_named(engine: &Docker, image: &str) -> bool {
+    let Ok(found) = engine.inspect_image(image).await else { return false };
+    let named_at = found.metadata.and_then(|metadata| clock::parse_rfc3339(&metadata.last_tag_time?));
+    named_at.is_some_and(|at| Duration::from_millis(clock::unix_millis().saturating_sub(at)) < IN_USE)
 }
 
 pub(super) fn short_id(image: &ImageInspect) -> String {
@@ -305,6 +315,9 @@ mod tests {
                 log.lock().unwrap().push(path.to_owned());
                 return (200, json!([]));
             }
+            if path.ends_with(":cached/json") {
+                return (200, json!({"Metadata": {"LastTagTime": clock::rfc3339(now)}}));
+            }
             let image = |(age, tags): (u64, &[&str])| {
                 let names: Vec<String> = tags.iter().map(|tag| format!("{REPOSITORY}:{tag}")).collect();
                 json!({
@@ -314,7 +327,8 @@ mod tests {
             };
             let short = needed.short();
             let both = [short.as_str(), "build-dev-b1-1"];
-            let images: [(u64, &[&str]); 5] = [(1, &["a"]), (2, &["b"]), (3, &["c"]), (5, &["d-base"]), (9, &both)];
+            let images: [(u64, &[&str]); 6] =
+                [(1, &["a"]), (2, &["b"]), (3, &["c"]), (5, &["d-base"]), (8, &["cached"]), (9, &both)];
             (200, images.into_iter().map(image).collect())
         });
         collect_garbage(&engine.client(), vec![needed], false).await.unwrap();
