@@ -1,6 +1,6 @@
 //! What a build gets from the live release, and what its release knows of the build.
 
-use pontoon_core::builds::built_in;
+use pontoon_core::apps::built_in;
 use pontoon_core::command::*;
 use pontoon_core::{Reply, view};
 use pontoon_model::*;

@@ -1,6 +1,7 @@
 //! Apps: their settings, releases and servos.
 
 mod base_images;
+pub mod built_in;
 pub(crate) mod commands;
 pub mod data_folders;
 mod hooks;

@@ -67,7 +67,7 @@ impl State {
             return Ok(Reply::Deployment(deployment));
         }
         if let Some(row) = self.release(name, *release).filter(|row| has_own_variables(row)).cloned() {
-            crate::builds::built_in::check_promotion(self, &row)?;
+            super::built_in::check_promotion(self, &row)?;
             // Its servos have other variables, so new ones of the same files take the requests.
             self.stop_side_release(name, deployment, "it was promoted");
             return self.release_again(name, *release, row.reason.clone(), true);

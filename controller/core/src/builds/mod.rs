@@ -1,6 +1,5 @@
 //! From a source to a release and its deployment.
 
-pub mod built_in;
 pub(crate) mod commands;
 mod deploys;
 mod image_updates;

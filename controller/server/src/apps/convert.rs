@@ -6,8 +6,8 @@ use pontoon_api as api;
 use pontoon_api::builds::runtimes;
 use pontoon_api::states::ReleaseState;
 use pontoon_core::State;
+use pontoon_core::apps::built_in;
 use pontoon_core::apps::plan::rollout;
-use pontoon_core::builds::built_in;
 use pontoon_core::state::host_names::default_host;
 use pontoon_core::state::progress::{has_completed, is_finished_job};
 use pontoon_model::{
