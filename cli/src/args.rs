@@ -74,8 +74,9 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 
 /// Parses the domain below which apps get their default host names.
 pub fn parse_base_domain(text: &str) -> Result<String, String> {
-    let domain = text.parse::<pontoon_model::Domain>().and_then(|domain| domain.check_base().map(|()| domain));
-    domain.map(|domain| domain.to_string()).map_err(|error| error.to_string())
+    let domain = pontoon_source::domain::parse(text)?;
+    domain.check_base().map_err(|error| error.to_string())?;
+    Ok(domain.to_string())
 }
 
 /// Parses an address that other machines can connect to.

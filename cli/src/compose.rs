@@ -71,7 +71,9 @@ impl Tree for Disk {
         let walk =
             || ignore::WalkBuilder::new(folder).standard_filters(false).build().skip(1).take(MAX_ENTRIES as usize + 1);
         let listed = match selection {
-            Selection::Context => list::list(folder, Scope::Everything, &[]).map(|listed| listed.paths),
+            Selection::Context => {
+                list::list(folder, pack::Origin::Local, Scope::Everything, &[]).map(|listed| listed.paths)
+            }
             Selection::All => walk().map(|found| found.map(ignore::DirEntry::into_path)).collect(),
         };
         let mut paths = listed.with_context(|| format!("cannot list the files of {}", folder.display()))?;

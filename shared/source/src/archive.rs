@@ -132,8 +132,9 @@ fn unzip(upload: &Path, output: &mut Output) -> io::Result<()> {
 
 fn append<R: Read>(tar: &mut Tar<'_>, mut entry: ZipFile<'_, R>) -> io::Result<()> {
     let is_unix = entry.system() == System::Unix;
-    // Some programs on Windows write its separators.
-    let name = if is_unix { entry.name()?.into_owned() } else { entry.name()?.replace('\\', "/") };
+    // Some programs write the separators of Windows, whichever system they claim. On Unix, a name may have one.
+    let name = entry.name()?.into_owned();
+    let name = if is_unix && name.contains('/') { name } else { name.replace('\\', "/") };
     let refused =
         |why| io::Error::other(SourceError::Bad(format!("the entry {name:?} {why}; the archive is rejected")));
     let path = inside(name.as_bytes()).map_err(refused)?.join("/");

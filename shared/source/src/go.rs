@@ -39,13 +39,26 @@ pub(super) fn packages(files: &Inspection) -> Vec<String> {
 }
 
 fn chosen_for_heroku(files: &Inspection) -> Option<&str> {
-    files.text("go.mod")?.lines().find_map(|line| line.strip_prefix("// +heroku install "))
+    let mut comments = files.text("go.mod")?.lines().filter_map(|line| line.trim().strip_prefix("//"));
+    comments.find_map(|comment| comment.trim_start().strip_prefix("+heroku")?.trim_start().strip_prefix("install "))
+}
+
+/// Refuses a go.mod that the go command cannot read either.
+fn check_module(text: &str) -> Result<(), SourceError> {
+    if text.trim_end().contains('\r') && !text.contains('\n') {
+        return Err(SourceError::Bad("the lines of go.mod end in CR, which Go cannot read; save it with LF".into()));
+    }
+    if directive(text, "module").is_none() {
+        return Err(SourceError::Bad("go.mod names no module; begin it with a line such as `module shop`".into()));
+    }
+    Ok(())
 }
 
 fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
     if !files.paths().any(|path| RULES.manifests.contains(&path.rsplit('/').next().unwrap_or(path))) {
         return Err(SourceError::Bad("a Go app needs a go.mod; `go mod init NAME` and `go mod tidy` write it".into()));
     }
+    files.text("go.mod").map_or(Ok(()), check_module)?;
     let programs = programs(files);
     // A program in the top folder has this name, too.
     let module = files.has_file("go.mod").then(|| name_of(files, ""));

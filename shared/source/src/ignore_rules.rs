@@ -2,11 +2,11 @@
 
 mod docker;
 
-use std::ffi::OsStr;
 use std::path::Path;
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
+pub(crate) use docker::pack_in_scope;
 pub use docker::{DockerRules, Scope};
 
 /// Ignore rules in addition to `.gitignore`. They take precedence, so that `!NAME` includes a file that git ignores.
@@ -39,11 +39,14 @@ fn docker_rule(line: &str) -> Option<String> {
     (!pattern.is_empty() && !line.starts_with('#')).then(|| format!("{not}/{pattern}"))
 }
 
+fn is_read_by_builds(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| READ_BY_BUILDS.iter().any(|read| name.eq_ignore_ascii_case(read)))
+}
+
 /// Whether `rules` leave out what is at `path` in a source.
 pub fn leave_out(rules: &Gitignore, path: &Path, is_folder: bool) -> bool {
     // Docker reads its Dockerfile even if the rules name it.
-    let is_read = |name: &OsStr| READ_BY_BUILDS.iter().any(|read| name.eq_ignore_ascii_case(read));
-    if !is_folder && path.file_name().is_some_and(is_read) {
+    if !is_folder && is_read_by_builds(path) {
         return false;
     }
     // In Docker's rules an exception can include a part of an ignored folder, so walk into it.

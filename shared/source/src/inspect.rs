@@ -516,3 +516,5 @@ fn unreadable(near: Option<&str>, error: &io::Error) -> SourceError {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod typed_tests;

@@ -108,10 +108,23 @@ fn pinned(files: &Inspection) -> Option<(u32, &'static str)> {
 
 /// The version that it is compiled for.
 fn target(files: &Inspection) -> Option<(u32, &'static str)> {
-    let mut in_pom = IN_POM.iter().flat_map(|name| xml::values(files.text("pom.xml").unwrap_or_default(), name));
-    in_pom
-        .find_map(|text| Some((major(&text)?, "pom.xml")))
+    let pom = files.text("pom.xml").unwrap_or_default();
+    IN_POM
+        .iter()
+        .flat_map(|name| xml::values(pom, name))
+        .find_map(|text| Some((major(&resolved(pom, text)?)?, "pom.xml")))
         .or_else(|| GRADLE.into_iter().find_map(|file| after(files, file, &IN_GRADLE)))
+}
+
+/// Follows references such as `${jdk}`. `None` for a property of another file, and for a cycle.
+fn resolved(pom: &str, mut text: String) -> Option<String> {
+    const MOST_REFERENCES: usize = 8;
+    for _ in 0..MOST_REFERENCES {
+        let Some(name) = text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}')) else { return Some(text) };
+        // A profile's `<activation>` has elements such as `<jdk>`, too.
+        text = xml::values_in(pom, "properties", name).into_iter().next()?;
+    }
+    None
 }
 
 /// 21 of `21.0.2-tem`, `temurin-21.0.2+13`, `(21)` and ` = JavaVersion.VERSION_21`; 8 of `1.8` and `VERSION_1_8`.

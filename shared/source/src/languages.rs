@@ -179,6 +179,18 @@ fn as_before(
     Some((&PROCFILE, because(from)))
 }
 
+/// Whether a file at this path lists an app's packages.
+pub(super) fn is_manifest(path: &str) -> bool {
+    let matches = |name: &&str| name.strip_prefix('*').map_or(path == *name, |ending| path.ends_with(ending));
+    !path.contains('/') && ALL.iter().flat_map(|rules| rules.manifests).any(matches)
+}
+
+/// Whether a file shows the language of `runtime`.
+pub(super) fn has_files_of(files: &Inspection, runtime: &Runtime) -> bool {
+    let own = ALL.iter().filter(|rules| runtime.name().split('-').next() == Some(rules.language));
+    own.flat_map(|rules| rules.manifests.iter().chain(rules.files)).any(|name| files.find(name).is_some())
+}
+
 /// The Debian packages that the app's own packages need, besides those of the runtime.
 pub(super) fn packages(files: &Inspection, runtime: &Known) -> Vec<String> {
     match runtime.language {
@@ -221,6 +233,9 @@ fn without_runtime(files: &Inspection) -> Option<SourceError> {
 }
 
 fn unknown(files: &Inspection) -> SourceError {
+    if let Some(misnamed) = crate::misnamed::find(files).first() {
+        return SourceError::Bad(format!("cannot detect this app's language: {misnamed}"));
+    }
     if files.has_file("project.toml") {
         return SourceError::Bad(
             "project.toml asks for Cloud Native Buildpacks, which are not supported. Add a Dockerfile, or name a classic buildpack in a \

@@ -36,7 +36,7 @@ fn version(files: &Inspection) -> Option<Wanted> {
 /// `folder` is empty, or ends with a slash.
 pub(super) fn version_in(files: &Inspection, folder: &str) -> Option<Wanted> {
     let text = |file: &str| files.text(&format!("{folder}{file}")).or(files.text(file));
-    let own = [".nvmrc", ".node-version"].into_iter().find_map(|file| Some(Wanted::new(text(file)?, file)));
+    let own = [".nvmrc", ".node-version"].into_iter().find_map(|file| Wanted::of_file(text(file)?, file));
     let package = Package::at(files, &format!("{folder}package.json"));
     let engines = || Some(Wanted::new(package.ok()?.engine("node")?, "engines.node of package.json"));
     own.or_else(|| versions::from_asdf(files, "nodejs")).or_else(engines)

@@ -49,8 +49,8 @@ impl Packed {
         }
         names.sort_by_key(|name| (is_for_people(name), name.matches('/').count()));
         self.warnings.push(format!(
-            "warning: no Dockerfile is built, so files that {DOCKER_IGNORE_FILE} names are uploaded unless they look \
-             private: {}. To choose what stays out, write a {IGNORE_FILE}, which replaces its rules",
+            "warning: {DOCKER_IGNORE_FILE} leaves no app to build, so the files that only its `*` names are uploaded \
+             unless they look private: {}. To choose what stays out, write a {IGNORE_FILE}, which replaces its rules",
             crate::listed(&names)
         ));
     }

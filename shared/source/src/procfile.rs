@@ -1,4 +1,4 @@
-//! Parses a Procfile: `NAME: COMMAND` per line; `#` begins a comment.
+//! Parses a Procfile: `NAME: COMMAND` per line; `#` begins a comment, and `\` at its end continues a line.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,23 @@ pub(super) type Commands = BTreeMap<ProcessName, String>;
 
 pub(super) fn parse(text: &str) -> Result<Commands, SourceError> {
     let mut commands = Commands::new();
-    for (at, line) in text.lines().enumerate() {
-        let line = line.trim();
+    let text = text.replace("\r\n", "\n");
+    let mut lines = text.split(['\n', '\r']).map(str::trim).enumerate();
+    while let Some((at, line)) = lines.next() {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
         let wrong = |why: &str| SourceError::Bad(format!("Procfile, line {}: {why}", at + 1));
-        let (name, command) =
-            line.split_once(':').ok_or_else(|| wrong("not of the form `NAME: COMMAND`, as in `web: ./server`"))?;
+        let mut line = line.to_owned();
+        while line.ends_with('\\') {
+            line.pop();
+            line.truncate(line.trim_end().len());
+            line.extend([" ", lines.next().unwrap_or_default().1]);
+        }
+        // In `web gunicorn app:app`, the colon belongs to the command.
+        let parts = line.split_once(':').filter(|(name, _)| !name.trim().contains(char::is_whitespace));
+        let no_name = "not of the form `NAME: COMMAND`, as in `web: ./server`; put a colon after the name";
+        let (name, command) = parts.ok_or_else(|| wrong(no_name))?;
         let name: ProcessName = name.trim().parse().map_err(|error| wrong(&format!("{error}")))?;
         let command = command.trim();
         if command.is_empty() {

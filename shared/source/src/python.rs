@@ -54,11 +54,7 @@ pub(super) const MODULES: [&str; 13] = [
 
 /// What version managers read, then the ranges of the packaging tools.
 fn version(files: &Inspection) -> Option<Wanted> {
-    // pyenv allows comments, and several versions of which the first counts.
-    let line = |file: &'static str| {
-        let line = files.text(file)?.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'))?;
-        Some(Wanted::new(line, file))
-    };
+    let line = |file: &'static str| Wanted::of_file(files.text(file)?, file);
     let project = || files.text("pyproject.toml")?.parse::<toml::Table>().ok();
     let in_project = |path: &[&str], from| {
         let project = toml::Value::Table(project()?);

@@ -33,7 +33,7 @@ const PACKAGES: [(&str, &str); 6] = [
 ];
 
 fn version(files: &Inspection) -> Option<Wanted> {
-    let file = files.text(".ruby-version").map(|text| Wanted::new(text, ".ruby-version"));
+    let file = files.text(".ruby-version").and_then(|text| Wanted::of_file(text, ".ruby-version"));
     versions::first_available("ruby", [file, versions::from_asdf(files, "ruby"), in_gemfile(files.text("Gemfile")?)])
 }
 

@@ -21,6 +21,13 @@ impl Wanted {
         Self { text: text.into().trim().to_owned(), from }
     }
 
+    /// Of a file such as `.nvmrc`. It may have comments, settings, and several versions of which the first counts.
+    pub(super) fn of_file(text: &str, from: &'static str) -> Option<Self> {
+        let is_setting = |line: &str| line.starts_with(char::is_alphabetic) && line.contains('=');
+        let mut lines = text.split(['\n', '\r']).filter_map(|line| line.split('#').next()).map(str::trim);
+        lines.find(|line| !line.is_empty() && !is_setting(line)).map(|line| Self::new(line, from))
+    }
+
     /// Those that it names.
     fn versions(&self) -> impl Iterator<Item = String> {
         let words = self.text.split(|c: char| c.is_whitespace() || "<>=~^!,|".contains(c));
@@ -38,7 +45,7 @@ impl Wanted {
 
 /// The version of `.tool-versions`, which asdf and mise read: `NAME VERSION` per line.
 pub(super) fn from_asdf(files: &Inspection, name: &str) -> Option<Wanted> {
-    let lines = files.text(".tool-versions")?.lines();
+    let lines = files.text(".tool-versions")?.split(['\n', '\r']);
     let mut words =
         lines.map(str::split_whitespace).find_map(|mut words| (words.next() == Some(name)).then_some(words))?;
     Some(Wanted::new(words.next()?, ".tool-versions"))

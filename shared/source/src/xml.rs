@@ -20,3 +20,18 @@ pub(crate) fn values(document: &str, name: &str) -> Vec<String> {
         }
     }
 }
+
+/// Like [`values`], within the elements named `parent`.
+pub(crate) fn values_in(document: &str, parent: &str, name: &str) -> Vec<String> {
+    let (mut reader, mut found) = (Reader::from_str(document), Vec::new());
+    loop {
+        match reader.read_event() {
+            Ok(Event::Start(element)) if element.local_name().as_ref() == parent.as_bytes() => {
+                let Ok(span) = reader.read_to_end(element.name()) else { return found };
+                found.extend(values(document.get(span.start as usize..span.end as usize).unwrap_or_default(), name));
+            }
+            Ok(Event::Eof) | Err(_) => return found,
+            Ok(_) => {}
+        }
+    }
+}

@@ -147,43 +147,7 @@ pub(super) async fn note_records(session: &Session, host: &str) {
 
 /// Parses a domain here, so that an invalid one is wrong usage (exit code 2).
 fn parse(text: &str) -> anyhow::Result<pontoon_model::Domain> {
-    let text = normalize(text).map_err(Usage)?;
-    text.parse().map_err(|error: pontoon_model::InvalidDomain| Usage(error.to_string()).into())
-}
-
-/// Converts a domain as people type or paste it to the form that DNS and browsers use: removes a URL's scheme, and
-/// makes `xn--bcher-kva.example` of `bücher.example`. The error says what to type instead.
-fn normalize(given: &str) -> Result<String, String> {
-    let text = given.trim();
-    let url = ["https://", "http://"].iter().find_map(|scheme| text.strip_prefix(scheme));
-    let rest = url.unwrap_or(text);
-    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-    let host = authority.strip_suffix(":443").or_else(|| authority.strip_suffix(":80")).unwrap_or(authority);
-    if url.is_some() && (host.contains(':') || path.len() > 1) {
-        let host = host.split(':').next().unwrap_or(host);
-        return Err(format!("{given:?} includes a path or a port; give the host name alone: {host}"));
-    }
-    if text.contains([',', ';', ' ']) {
-        return Err(format!("{given:?} is more than one domain; add them one by one"));
-    }
-    let host = match host.is_ascii() {
-        true => host.to_owned(),
-        false => {
-            let (wildcard, name) = host.strip_prefix("*.").map_or(("", host), |name| ("*.", name));
-            let name = idna::domain_to_ascii(name)
-                .map_err(|_| format!("{given:?} contains characters that are not allowed in a host name"))?;
-            format!("{wildcard}{name}")
-        }
-    };
-    // Percent-encoded, as browsers send it.
-    let path: String = path
-        .chars()
-        .map(|c| match c.is_ascii() {
-            true => c.to_string(),
-            false => c.encode_utf8(&mut [0; 4]).bytes().map(|byte| format!("%{byte:02X}")).collect(),
-        })
-        .collect();
-    Ok(host + &path)
+    Ok(pontoon_source::domain::parse(text).map_err(Usage)?)
 }
 
 /// The DNS records that point `host` to the balancers.
@@ -225,35 +189,6 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-
-    #[test]
-    fn domains_are_accepted_as_people_type_and_paste_them() {
-        for (given, expected) in [
-            ("shop.example.test", "shop.example.test"),
-            ("SHOP.Example.TEST.", "shop.example.test"),
-            (" https://shop.example.test/ ", "shop.example.test"),
-            ("shop.example.test:443", "shop.example.test"),
-            ("bücher.example.test", "xn--bcher-kva.example.test"),
-            ("*.Bücher.example.test", "*.xn--bcher-kva.example.test"),
-            ("straße.example.test", "xn--strae-oqa.example.test"),
-            ("подработка.рф", "xn--80aack6auddlx.xn--p1ai"),
-            ("example.test/Shop/", "example.test/Shop"),
-            ("example.test/café", "example.test/caf%C3%A9"),
-        ] {
-            assert_eq!(parse(given).unwrap().to_string(), expected, "{given}");
-        }
-        for (given, expected) in [
-            ("http://shop.example.test:8080/cart?x=1", "give the host name alone: shop.example.test"),
-            ("https://shop.example.test/cart", "give the host name alone: shop.example.test"),
-            ("a.example.test,b.example.test", "one by one"),
-            ("*shop.example.test", "whole first label"),
-            ("a..example.test", "has labels"),
-            ("ü..example.test", "host name"),
-        ] {
-            let error = parse(given).unwrap_err().to_string();
-            assert!(error.contains(expected), "{given}: {error}");
-        }
-    }
 
     #[test]
     fn the_records_name_each_address_once() {

@@ -4,6 +4,7 @@ mod container;
 mod env;
 mod scale;
 mod secrets;
+mod spaces;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use crate::builds::runtimes::Chosen;
 pub use container::LONGEST_STOP_GRACE;
 pub use env::{Encoding, Variable};
 pub use scale::{default_size, initial_scale};
+pub use spaces::odd_space;
 
 /// Limit of `[deploy] release_timeout`: a running release command blocks other deploys of the app.
 const MAX_RELEASE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
@@ -237,7 +239,8 @@ pub struct CronSection {
 impl Manifest {
     /// Parses and validates a manifest. The error is a sentence for the user.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let manifest: Self = toml::from_str(text).map_err(|error| wrong(error.to_string().trim_end()))?;
+        let why = |error: toml::de::Error| odd_space(text).unwrap_or_else(|| error.to_string());
+        let manifest: Self = toml::from_str(text).map_err(|error| wrong(why(error).trim_end()))?;
         manifest.check().map_err(|why| wrong(&why))?;
         Ok(manifest)
     }
@@ -344,7 +347,8 @@ impl Manifest {
         Ok(())
     }
 
-    fn check(&self) -> Result<(), String> {
+    /// The error names the key, but not the file.
+    pub fn check(&self) -> Result<(), String> {
         if let Some((name, _)) = self.processes.iter().find(|(_, command)| command.trim().is_empty()) {
             return Err(format!("[processes] {name} is empty; write the command that starts it"));
         }

@@ -137,3 +137,11 @@ fn replace(bytes: &[u8], from: &[u8], to: &[u8]) -> Vec<u8> {
     places.into_iter().for_each(|at| bytes[at..at + to.len()].copy_from_slice(to));
     bytes
 }
+
+#[test]
+fn backslashes_separate_folders_in_a_zip_that_claims_to_be_from_unix() {
+    let zip = zip_of(System::Unix, &[("shop\\index.html", "", 0o644), ("shop\\css\\a.css", "", 0o644)]);
+    assert_eq!(names(&zip).unwrap(), ["without shop", "index.html", "css/a.css"]);
+    let outside = zip_of(System::Unix, &[("index.html", "", 0o644), ("..\\a", "", 0o644)]);
+    assert!(names(&outside).unwrap_err().to_string().contains("has `..`"));
+}

@@ -16,7 +16,9 @@ use pontoon_model::Digest;
 use tar::{Archive, Builder, Entry, EntryType};
 
 use super::Repository;
-use crate::ignore_rules::{DOCKER_IGNORE_FILE, DockerRules, IGNORE_FILE, MAX_RULES, Scope, leave_out, rules_of};
+use crate::ignore_rules::{
+    DOCKER_IGNORE_FILE, DockerRules, IGNORE_FILE, MAX_RULES, Scope, leave_out, pack_in_scope, rules_of,
+};
 use crate::packed::{Packed, SEARCHED_BYTES, header, is_secret};
 use crate::platforms::FLY_FILE;
 
@@ -100,11 +102,20 @@ struct Packer<'a> {
 impl Repository<'_> {
     /// Packs it into a file in `temporary`.
     pub fn pack(&self, wanted: &Wanted, temporary: &Path) -> anyhow::Result<PackedCommit> {
+        let result = pack_in_scope(|scope| self.pack_once(wanted, scope, temporary), |result| &result.packed)?;
+        let packed = &result.packed;
+        let is_all_ignored = packed.files.is_empty() && result.missing.is_empty() && !packed.ignored.is_empty();
+        let file = if packed.docker_ignored.is_empty() { IGNORE_FILE } else { DOCKER_IGNORE_FILE };
+        ensure!(!is_all_ignored, "the commit has no files to deploy: {file} leaves them out; correct its rules");
+        Ok(result)
+    }
+
+    fn pack_once(&self, wanted: &Wanted, scope: Scope, temporary: &Path) -> anyhow::Result<PackedCommit> {
         let Wanted { commit, folder, manifest, with_ignored } = wanted.clone();
         let file = tempfile::Builder::new().prefix("pontoon-source-").suffix(".tar.gz").tempfile_in(temporary)?;
         let mut packer = Packer {
             repository: self,
-            rules: if with_ignored { Rules::None } else { self.rules(wanted)? },
+            rules: if with_ignored { Rules::None } else { self.rules(wanted, scope)? },
             has_other_manifest: manifest.is_some(),
             large_files: temporary.join(LARGE_FILES),
             output: Builder::new(GzEncoder::new(BufWriter::new(file.reopen()?), Compression::default())),
@@ -142,9 +153,6 @@ impl Repository<'_> {
         output.into_inner()?.finish()?.flush()?;
         let packed = &mut result.packed;
         packed.size = packed.file.as_file().metadata()?.len();
-        let is_all_ignored = packed.files.is_empty() && result.missing.is_empty() && !packed.ignored.is_empty();
-        let file = if matches!(rules, Rules::Docker(_)) { DOCKER_IGNORE_FILE } else { IGNORE_FILE };
-        ensure!(!is_all_ignored, "the commit has no files to deploy: {file} leaves them out; correct its rules");
         if let Rules::Docker(rules) = rules {
             packed.docker_ignored.clone_from(&packed.ignored);
             packed.warn_about(&rules);
@@ -153,18 +161,12 @@ impl Repository<'_> {
     }
 
     /// The ignore rules at the top of the wanted folder.
-    fn rules(&self, wanted: &Wanted) -> anyhow::Result<Rules> {
+    fn rules(&self, wanted: &Wanted, scope: Scope) -> anyhow::Result<Rules> {
         let tree = self.tree(&wanted.commit, wanted.folder.as_deref())?;
         if let Some(text) = self.small_file(&tree, IGNORE_FILE)? {
             return rules_of(&text, false).map(Rules::Own).with_context(|| format!("cannot use {IGNORE_FILE}"));
         }
         let Some(text) = self.small_file(&tree, DOCKER_IGNORE_FILE)? else { return Ok(Rules::None) };
-        let manifest = match &wanted.manifest {
-            Some(path) => self.small_file(&wanted.commit, path)?,
-            None => self.small_file(&tree, MANIFEST)?,
-        };
-        let top = Vec::from_iter(self.text(&["ls-tree", "--name-only", "-z", &tree])?.split('\0').map(str::to_owned));
-        let scope = Scope::of(&manifest.unwrap_or_default(), &top, &|path| self.has_path(&tree, path));
         let rules = DockerRules::parse(&text, scope).with_context(|| format!("cannot use {DOCKER_IGNORE_FILE}"))?;
         Ok(Rules::Docker(Box::new(rules)))
     }

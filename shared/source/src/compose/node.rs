@@ -16,6 +16,16 @@ pub(crate) struct Node {
     pub(crate) value: Value,
 }
 
+/// Whether a no-break space has become part of a key, or has kept a key from being one.
+fn is_misread(value: &Value) -> bool {
+    let is_lost_key = |text: &str| ["image:\u{a0}", "build:\u{a0}", "-\u{a0}"].iter().any(|key| text.starts_with(key));
+    match value {
+        Value::Object(map) => map.iter().any(|(key, value)| key.contains('\u{a0}') || is_misread(value)),
+        Value::Array(items) => items.iter().any(is_misread),
+        other => other.as_str().is_some_and(is_lost_key),
+    }
+}
+
 impl Node {
     pub(crate) fn parse(text: &str, variables: &Variables) -> anyhow::Result<Self> {
         let mut top = Self::parse_plain(text)?;
@@ -27,7 +37,13 @@ impl Node {
     pub(crate) fn parse_plain(text: &str) -> anyhow::Result<Self> {
         // `no` and `022` stay text. Errors do not quote lines, which may contain passwords.
         let options = serde_saphyr::options! { strict_booleans: true, leading_zero_numbers_as_strings: true, with_snippet: false };
-        let value = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+        let parsed = serde_saphyr::from_str_with_options(text, options);
+        if let Some(why) = pontoon_api::manifest::odd_space(text)
+            && !parsed.as_ref().is_ok_and(|value: &Value| value.is_object() && !is_misread(value))
+        {
+            anyhow::bail!("it is not valid YAML: {why}");
+        }
+        let value = parsed.map_err(|error| {
             let why = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
             let advice = if error.to_string().contains("out of range") { "; put the number in quotes" } else { "" };
             anyhow!("it is not valid YAML: {why}{advice}")

@@ -19,9 +19,14 @@ impl Package {
     }
 
     pub(crate) fn at(files: &Inspection, path: &str) -> Result<Self, SourceError> {
-        serde_json::from_str(files.text(path).unwrap_or("{}"))
-            .map(Self)
-            .map_err(|error| SourceError::Bad(format!("{path} is not valid: {error}")))
+        let mut package: serde_json::Value = serde_json::from_str(files.text(path).unwrap_or("{}"))
+            .map_err(|error| SourceError::Bad(format!("{path} is not valid: {error}")))?;
+        // People write `"node": 20`, too.
+        let engines = package.get_mut("engines").and_then(|engines| engines.as_object_mut());
+        for (_, version) in engines.into_iter().flatten().filter(|(_, version)| version.is_number()) {
+            *version = version.to_string().into();
+        }
+        Ok(Self(package))
     }
 
     pub(crate) fn scripts(&self) -> BTreeMap<String, String> {

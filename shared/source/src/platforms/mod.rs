@@ -81,6 +81,9 @@ fn parse(file: &str, text: &str) -> anyhow::Result<Node> {
         Some("json") => serde_json::from_str(text).context("it is not valid JSON")?,
         // The library's own message quotes the line, which may have a password.
         _ => toml::from_str(text).map_err(|error| {
+            if let Some(why) = pontoon_api::manifest::odd_space(text) {
+                return anyhow!("it is not valid TOML: {why}");
+            }
             let line = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default().matches('\n').count();
             anyhow!("it is not valid TOML: line {}: {}", line + 1, error.message().trim_end())
         })?,

@@ -55,6 +55,7 @@ pub(crate) fn notes(files: &Inspection, language: &str, is_site: bool) -> Vec<No
         rows.map(|(path, owner, next)| kind(format!("{path} is for {owner}, and is not read; {next}"))).collect()
     };
     let mut notes = of(&OTHERS, Note::info);
+    notes.extend(crate::misnamed::find(files).into_iter().map(Note::startup));
     // It is a program, which describes a whole project.
     let next = "write its build and start commands, health check and volumes to pontoon.toml, and create its databases";
     notes.extend(of(&[(".railway", "Railway", next)], Note::startup));

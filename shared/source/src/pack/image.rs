@@ -2,13 +2,12 @@
 
 use std::io::BufRead;
 
+use crate::compose::is_image_name;
 use flate2::read::MultiGzDecoder;
 use pontoon_api::builds::source::{MAX_IMAGE_PACKED, MAX_TEXT};
-use pontoon_source::compose::is_image_name;
 use tar::{Archive, Builder, Header};
 
 use super::*;
-use crate::{manifest, small_file};
 
 /// The first bytes of a gzip file.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
@@ -26,7 +25,7 @@ pub fn pack_image(folder: &Path, image: &str) -> Result<Packed, PackError> {
     let limited = Limited { inner: BufWriter::new(file.as_file()), written: written.clone(), most: MAX_IMAGE_PACKED.0 };
     let mut archive = Builder::new(GzEncoder::new(limited, Compression::fast()));
     let runtime = if saved.is_file() { "image" } else { "dockerfile" };
-    add(&mut archive, manifest::FILE, &settings(folder, runtime)?).map_err(write)?;
+    add(&mut archive, MANIFEST, &settings(folder, runtime)?).map_err(write)?;
     let copied = match saved.is_file() {
         true => copy(saved, &mut archive),
         false => add(&mut archive, "Dockerfile", &format!("FROM {image}\n")),
@@ -48,9 +47,9 @@ pub(super) fn add<W: Write>(archive: &mut Builder<W>, name: &str, text: &str) ->
 
 /// The app's pontoon.toml, but with another way to build it.
 fn settings(folder: &Path, runtime: &str) -> Result<String, PackError> {
-    let path = folder.join(manifest::FILE);
+    let path = folder.join(MANIFEST);
     let read = |source| PackError::Read { path: path.clone(), source };
-    let text = match small_file::read(&path, MAX_TEXT.0) {
+    let text = match read_text(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         text => text.map_err(read)?,
     };
@@ -59,6 +58,15 @@ fn settings(folder: &Path, runtime: &str) -> Result<String, PackError> {
     table.remove("static");
     table.insert("build".into(), toml::Table::from_iter([("runtime".to_owned(), runtime.into())]).into());
     Ok(table.to_string())
+}
+
+fn read_text(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(MAX_TEXT.0 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_TEXT.0 {
+        return Err(io::Error::other(format!("it is larger than {MAX_TEXT}")));
+    }
+    pontoon_kit::text::decode(&bytes)
 }
 
 /// Copies the archive of an image, packed or not.

@@ -370,3 +370,29 @@ fn the_file_that_ignores_everything_is_named() {
         assert!(error.to_string().contains(&format!("has no files to deploy: {file} leaves")), "{error}");
     }
 }
+
+#[test]
+fn a_dockerignore_counts_in_full_unless_it_leaves_no_app() {
+    let jekyll = [("Gemfile", "gem 'jekyll'"), ("_config.yml", "")];
+    let vite = [("package.json", r#"{"scripts": {"build": "vite build"}, "devDependencies": {"vite": "6"}}"#)];
+    let python = [("requirements.txt", ""), ("Procfile", "web: python -m http.server")];
+    let built = [("go.mod", "module a"), ("server", ""), ("Procfile", "web: ./server")];
+    for (app, rules) in [
+        (&jekyll[..], "plans.md"),
+        (&jekyll, "*\n!_config.yml"),
+        (&vite, "*.md"),
+        (&python, "plans.md"),
+        (&python, "*\n!requirements.txt"),
+        (&built, "*\n!server"),
+        (&[("pom.xml", "")], "*\nplans.md"),
+    ] {
+        let folder = tree(&[app, &[(DOCKER_IGNORE_FILE, rules), ("plans.md", "")]].concat());
+        assert!(!pack_all(folder.path()).files.contains(&"plans.md".into()), "{app:?} with {rules:?}");
+    }
+}
+
+#[test]
+fn the_folders_around_an_upload_do_not_count() {
+    let folder = tree(&[(".git/HEAD", ""), (".gitignore", "a"), ("shop/a", ""), ("shop/b", "")]);
+    assert_eq!(pack_uploaded(&folder.path().join("shop")).unwrap().files, ["a", "b"].map(PathBuf::from));
+}

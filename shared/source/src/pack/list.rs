@@ -7,33 +7,39 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, OnceLock};
 
+use crate::ignore_rules::{DockerRules, MAX_RULES, Scope, rules_of};
+use crate::packed::{SEARCHED_BYTES, is_secret};
 use ignore::{DirEntry, WalkBuilder};
-use pontoon_source::ignore_rules::{DockerRules, MAX_RULES, Scope, rules_of};
-use pontoon_source::packed::{SEARCHED_BYTES, is_secret};
 
-use super::{DOCKER_IGNORE_FILE, IGNORE_FILE};
+use super::{DOCKER_IGNORE_FILE, IGNORE_FILE, Origin};
 
 #[derive(Debug, Default)]
-pub(crate) struct Listed {
+pub struct Listed {
     /// What to pack, in alphabetical order.
-    pub(crate) paths: Vec<PathBuf>,
+    pub paths: Vec<PathBuf>,
     /// Folders of installed packages that no rule names: they are left out, since the build makes its own.
-    pub(crate) installed: Vec<PathBuf>,
+    pub installed: Vec<PathBuf>,
     /// What only `.dockerignore` leaves out.
-    pub(crate) docker_ignored: Vec<PathBuf>,
-    pub(crate) docker_rules: Option<DockerRules>,
+    pub docker_ignored: Vec<PathBuf>,
+    pub docker_rules: Option<DockerRules>,
     /// About ignore rules that cannot be read.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// Ignore rules come from `.gitignore` files, up to the root of the repository, and from `.pontoonignore`, or `.dockerignore` if there is
 /// none. Files that git tracks are packed even if `.gitignore` names them, and so are `settings` even if `.dockerignore` does.
 /// `scope` says how much of `.dockerignore` counts.
-pub(crate) fn list(folder: &Path, scope: Scope, settings: &'static [&str]) -> Result<Listed, ignore::Error> {
-    let mut listed = walk(folder, true, scope, settings)?;
-    let tracked = tracked_though_ignored(folder);
+pub fn list(folder: &Path, origin: Origin, scope: Scope, settings: &'static [&str]) -> Result<Listed, ignore::Error> {
+    let is_local = origin == Origin::Local;
+    let has_repository = |path: PathBuf| path.ancestors().any(|path| path.join(".git").exists());
+    let git = match is_local && folder.canonicalize().is_ok_and(has_repository) {
+        true => GitRules::OfRepository,
+        false => GitRules::OfFolder,
+    };
+    let mut listed = walk(folder, git, scope, settings)?;
+    let tracked = if is_local { tracked_though_ignored(folder) } else { Vec::new() };
     if !tracked.is_empty() {
-        let wanted: BTreeSet<PathBuf> = walk(folder, false, scope, settings)?.paths.into_iter().collect();
+        let wanted: BTreeSet<PathBuf> = walk(folder, GitRules::None, scope, settings)?.paths.into_iter().collect();
         listed.paths.extend(tracked.into_iter().map(|path| folder.join(path)).filter(|path| wanted.contains(path)));
         listed.paths.sort();
         listed.paths.dedup();
@@ -44,10 +50,18 @@ pub(crate) fn list(folder: &Path, scope: Scope, settings: &'static [&str]) -> Re
     Ok(listed)
 }
 
-fn walk(folder: &Path, git: bool, scope: Scope, settings: &'static [&str]) -> Result<Listed, ignore::Error> {
-    let in_repository = folder.canonicalize().is_ok_and(|path| path.ancestors().any(|path| path.join(".git").exists()));
-    // Within a repository, the rules of parent folders apply too.
-    let above = folder.canonicalize().ok().filter(|_| git && in_repository);
+/// Which `.gitignore` files count.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum GitRules {
+    None,
+    OfFolder,
+    /// Those of parent folders, too.
+    OfRepository,
+}
+
+fn walk(folder: &Path, git: GitRules, scope: Scope, settings: &'static [&str]) -> Result<Listed, ignore::Error> {
+    let in_repository = git == GitRules::OfRepository;
+    let above = if in_repository { folder.canonicalize().ok() } else { None };
     let mut warnings = Vec::new();
     for checked in above.iter().flat_map(|path| path.ancestors().skip(1)).chain([folder]) {
         warnings.extend(check_rules(checked)?);
@@ -58,9 +72,9 @@ fn walk(folder: &Path, git: bool, scope: Scope, settings: &'static [&str]) -> Re
     let (refuse, found) = (Arc::clone(&refused), Arc::clone(&listed));
     let walk = WalkBuilder::new(folder)
         .standard_filters(false)
-        .git_ignore(git)
+        .git_ignore(git != GitRules::None)
         // Outside a repository, ignore files in parent folders have nothing to do with the source.
-        .parents(git && in_repository)
+        .parents(in_repository)
         .require_git(in_repository)
         .add_custom_ignore_filename(IGNORE_FILE)
         .filter_entry(move |entry| {
@@ -144,18 +158,9 @@ fn unreadable(path: &Path) -> Option<String> {
     }
 }
 
-/// `manifest` takes the place of the folder's pontoon.toml. Packing reports what cannot be read.
-pub(super) fn docker_scope(folder: &Path, manifest: Option<&Path>) -> Scope {
-    let manifest = manifest.map_or_else(|| folder.join(crate::manifest::FILE), Path::to_owned);
-    let text = if manifest.is_file() { fs::read(manifest).unwrap_or_default() } else { Vec::new() };
-    let top = fs::read_dir(folder).into_iter().flatten().flatten();
-    let top = Vec::from_iter(top.map(|entry| entry.file_name().to_string_lossy().into_owned()));
-    Scope::of(&pontoon_kit::text::decode_lossy(&text), &top, &|path| folder.join(path).is_file())
-}
-
 /// The ignore file that has left a folder without files to pack, if any has.
-pub(super) fn emptied_by(folder: &Path, scope: Scope) -> Option<&'static str> {
-    let without_git = walk(folder, false, scope, &[]).ok()?;
+pub(super) fn emptied_by(folder: &Path) -> Option<&'static str> {
+    let without_git = walk(folder, GitRules::None, Scope::Everything, &[]).ok()?;
     if without_git.paths.iter().any(|path| path.is_file()) {
         return Some(".gitignore");
     }
@@ -164,7 +169,7 @@ pub(super) fn emptied_by(folder: &Path, scope: Scope) -> Option<&'static str> {
 
 fn docker_rules(folder: &Path, scope: Scope) -> Result<Option<DockerRules>, ignore::Error> {
     let path = folder.join(DOCKER_IGNORE_FILE);
-    if folder.join(IGNORE_FILE).exists() || !path.is_file() {
+    if scope == Scope::Nothing || folder.join(IGNORE_FILE).exists() || !path.is_file() {
         return Ok(None);
     }
     let text = fs::read(&path).map_err(ignore::Error::from)?;
@@ -225,7 +230,7 @@ pub(super) fn left_out(folder: &Path, packed: &[PathBuf]) -> Vec<PathBuf> {
 }
 
 /// Files that look as if they contained passwords or private keys. They are still packed, as the app may need them.
-pub(crate) fn secrets<'a>(folder: &Path, packed: &'a [PathBuf]) -> Vec<&'a Path> {
+pub fn secrets<'a>(folder: &Path, packed: &'a [PathBuf]) -> Vec<&'a Path> {
     let is_secret = |path: &&PathBuf| is_secret(path, || start_of(path)) && path.is_file();
     packed.iter().filter(is_secret).filter_map(|path| path.strip_prefix(folder).ok()).collect()
 }
