@@ -133,9 +133,10 @@ fn list(records: &[AuditRecord]) -> String {
             if record.status == 0 { String::new() } else { record.status.to_string() },
             or_none(record.index),
             record.controller.clone(),
+            record.sentence.clone().unwrap_or_default(),
         ]
     };
-    table(["TIME", "WHO", "FROM", "WHAT", "APP", "STATUS", "INDEX", "CONTROLLER"], records.iter().map(row))
+    table(["TIME", "WHO", "FROM", "WHAT", "APP", "STATUS", "INDEX", "CONTROLLER", "SUMMARY"], records.iter().map(row))
 }
 
 #[cfg(test)]
@@ -176,6 +177,7 @@ mod tests {
             status: 200,
             error: None,
             index: Some(42),
+            sentence: Some("CI changed it.".into()),
             ..AuditRecord::default()
         };
         let wrong = AuditRecord {
@@ -202,12 +204,12 @@ mod tests {
         };
         let gap = AuditRecord { action: "LeftOut".into(), left_out: Some(3), from: None, status: 0, ..wrong.clone() };
         expect![[r#"
-            TIME                   WHO            FROM       WHAT                               APP    STATUS   INDEX   CONTROLLER
-            2025-11-24T16:00:00Z   t12 CI         10.0.0.7   ChangeEnv                          shop   200      42      east
-            2025-11-24T16:00:01Z   -              10.0.0.9   WrongToken                         -      401      -       west
-            2025-11-24T16:00:01Z   020202020202   10.0.0.9   JoinCluster (agent attic)          -      200      -       west
-            2025-11-24T16:00:01Z   -              10.0.0.9   CloseTerminal (bash, after 75 s)   -      101      -       west
-            2025-11-24T16:00:01Z   -              -          LeftOut (3 records)                -      -        -       west"#]]
+            TIME                   WHO            FROM       WHAT                               APP    STATUS   INDEX   CONTROLLER   SUMMARY
+            2025-11-24T16:00:00Z   t12 CI         10.0.0.7   ChangeEnv                          shop   200      42      east         CI changed it.
+            2025-11-24T16:00:01Z   -              10.0.0.9   WrongToken                         -      401      -       west         -
+            2025-11-24T16:00:01Z   020202020202   10.0.0.9   JoinCluster (agent attic)          -      200      -       west         -
+            2025-11-24T16:00:01Z   -              10.0.0.9   CloseTerminal (bash, after 75 s)   -      101      -       west         -
+            2025-11-24T16:00:01Z   -              -          LeftOut (3 records)                -      -        -       west         -"#]]
         .assert_eq(&list(&[record, wrong, joined, left, gap]));
     }
 }

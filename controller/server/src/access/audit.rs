@@ -11,7 +11,7 @@ use pontoon_proto::{AuditRequest, legacy};
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
-use crate::audit::{MAX_READ, Span};
+use crate::audit::{MAX_READ, Span, sentence};
 use crate::rest::Api;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{CaughtUp, Json, Query};
@@ -56,6 +56,9 @@ pub(crate) async fn show(
         records.truncate(limit);
     } else {
         records.drain(..records.len().saturating_sub(limit));
+    }
+    for record in records.iter_mut().filter(|record| record.sentence.is_none()) {
+        record.sentence = Some(sentence::of(record, None));
     }
     Ok(Json(Audit { records, missing }))
 }

@@ -256,6 +256,8 @@ async fn every_requested_change_is_in_the_audit_log_without_secrets() {
     ];
     assert_eq!(found, expected, "{audit}");
     let first = &records[0];
+    assert_eq!(first["sentence"], "The token \"test\" changed the variables of shop, setting KEY.");
+    assert_eq!(records[3]["sentence"], format!("Somebody at {from} tried to use the API with a wrong token."));
     assert_eq!((&first["from"], &first["controller"]), (&json!(from.to_string()), &json!("a")));
     assert_eq!((format!("t{}", first["token"]), &first["token_name"]), (shop.0, &json!("test")));
     assert!(first["index"].is_u64() && first["method"] == "PATCH" && first["path"] == "/v1/apps/shop/env", "{first}");

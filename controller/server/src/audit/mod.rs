@@ -7,6 +7,7 @@
 //! is too slow, records are dropped, and a later record says how many.
 
 mod files;
+pub(crate) mod sentence;
 mod writer;
 
 use std::io;
@@ -54,6 +55,8 @@ pub struct ChangeRequest {
     pub from: IpAddr,
     pub token: Arc<ApiToken>,
     pub action: &'static str,
+    /// From [`sentence::Deed::end`].
+    pub deed: Option<String>,
     pub method: Method,
     /// Recorded without its query.
     pub uri: Uri,

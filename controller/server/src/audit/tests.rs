@@ -25,6 +25,7 @@ fn change(path: &str) -> ChangeRequest {
         from: "10.0.0.7".parse().unwrap(),
         token: token(),
         action: "ChangeEnv",
+        deed: None,
         method: Method::PATCH,
         uri: path.parse().unwrap(),
         status: 200,

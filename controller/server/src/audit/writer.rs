@@ -14,7 +14,7 @@ use pontoon_model::ControllerName;
 use tokio::sync::{mpsc, oneshot};
 
 use super::files::Files;
-use super::{Event, Message};
+use super::{Event, Message, sentence};
 
 /// Largest batch, some 100 KB.
 const MAX_BATCH: usize = 512;
@@ -93,7 +93,7 @@ impl Writer {
         match event {
             Event::ChangeRequest(change) => {
                 let (path, app) = path_and_app(&change.uri);
-                AuditRecord {
+                let record = AuditRecord {
                     user: change.token.owner.clone(),
                     token: Some(change.token.id),
                     token_name: Some(change.token.name.clone()),
@@ -106,7 +106,8 @@ impl Writer {
                     error: change.error,
                     index: change.index.and_then(|index| index.to_str().ok()?.parse().ok()),
                     ..empty
-                }
+                };
+                AuditRecord { sentence: Some(sentence::of(&record, change.deed)), ..record }
             }
             Event::DeniedRequest(denied) => AuditRecord {
                 user: denied.token.as_ref().and_then(|token| token.owner.clone()),

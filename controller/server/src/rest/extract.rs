@@ -102,7 +102,7 @@ async fn read_json(request: Request) -> ApiResult<Bytes> {
     read_all(request.into_body()).await
 }
 
-async fn read_all(body: Body) -> ApiResult<Bytes> {
+pub(super) async fn read_all(body: Body) -> ApiResult<Bytes> {
     let collected = Limited::new(body, MAX_JSON).collect().await;
     collected.map(|collected| collected.to_bytes()).map_err(|error| match error.is::<LengthLimitError>() {
         true => unusable(ErrorCode::TooLarge, &format!("it is over {MAX_JSON} bytes")),

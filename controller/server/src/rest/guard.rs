@@ -13,11 +13,13 @@ use pontoon_api::access::permissions::REVISION_HEADER;
 use pontoon_api::{Endpoint, ErrorCode, Needs};
 
 use super::caller::{Caller, missing_caller};
-use super::extract::{discard_body, fingerprint};
+use super::error::ApiResult;
+use super::extract::{discard_body, fingerprint, read_all};
 use super::index_header::INDEX_HEADER;
 use super::levels::reporting_raise;
 use super::{Api, controllers_header};
 use crate::audit::ChangeRequest;
+use crate::audit::sentence::{Deed, endpoint_named};
 
 type Answering = BoxFuture<'static, Response>;
 
@@ -30,6 +32,7 @@ struct Guarded<S> {
     handler: Erased<S>,
     /// Its name in the audit log.
     action: &'static str,
+    endpoint: Option<Endpoint>,
     needs: Needs,
     /// Whether it changes something. If so, it needs a permit and is recorded.
     changes: bool,
@@ -81,7 +84,18 @@ where
     .map(Endpoint::name)
     .contains(&action);
     let takes_revision = Endpoint::WITH_REVISION.map(Endpoint::name).contains(&action);
-    on(filter, Guarded { handler, action, needs, changes: filter != MethodFilter::GET, is_upload, takes_revision })
+    let (endpoint, changes) = (endpoint_named(action), filter != MethodFilter::GET);
+    on(filter, Guarded { handler, action, endpoint, needs, changes, is_upload, takes_revision })
+}
+
+/// Reads the body of a change, if its audit record or its idempotency key needs it.
+async fn read_ahead(mut request: Request, caller: &Caller, deed: Option<&mut Deed>) -> ApiResult<Request> {
+    if let Some(deed) = deed.filter(|deed| deed.needs_body()) {
+        let body = read_all(std::mem::take(request.body_mut())).await?;
+        deed.read_body(&body);
+        *request.body_mut() = body.into();
+    }
+    fingerprint(request, caller).await
 }
 
 impl<S> Handler<Guard, S> for Guarded<S>
@@ -107,6 +121,12 @@ where
             let wants_controllers = controllers_header::is_requested(request.headers());
             // Cheap clones; only the audit log's writer copies the data.
             let change = self.changes.then(|| (request.method().clone(), request.uri().clone()));
+            let mut deed = match self.endpoint {
+                Some(endpoint) if self.changes => {
+                    api.cluster.feed.look(|state| Deed::begin(endpoint, request.uri(), state))
+                }
+                _ => None,
+            };
             let permit = || if self.changes { api.limits.change().map(Some) } else { Ok(None) };
             let allowed = api.cluster.feed.look(|state| caller.check(state, self.needs, request.uri().path()));
             let allowed =
@@ -119,7 +139,7 @@ where
             let mut answer = match allowed.and_then(|()| permit()) {
                 Ok(_permit) if !self.changes => (self.handler)(request, state).await,
                 Ok(_permit) if self.is_upload => reporting_raise((self.handler)(request, state)).await,
-                Ok(_permit) => match fingerprint(request, &caller).await {
+                Ok(_permit) => match read_ahead(request, &caller, deed.as_mut()).await {
                     Ok(request) => reporting_raise((self.handler)(request, state)).await,
                     Err(refusal) => refusal.into_response(),
                 },
@@ -133,6 +153,7 @@ where
                     from: caller.from(),
                     token: caller.token().clone(),
                     action: self.action,
+                    deed: deed.map(|deed| deed.end(answer.status())),
                     method,
                     uri,
                     status: answer.status().as_u16(),

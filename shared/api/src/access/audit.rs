@@ -17,7 +17,7 @@ pub struct Audit {
 }
 
 impl Audit {
-    /// Limit per response. A record has at most 1 KB, and controllers send them to each other in one message.
+    /// Limit per response. A record has about 1 KB at most, and controllers send them to each other in one message.
     pub const MOST: u32 = 1_000;
 }
 
@@ -61,4 +61,7 @@ pub struct AuditRecord {
     /// The person who has asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<Email>,
+    /// Who did what to which thing, for people. It never has the value of a variable or another secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sentence: Option<String>,
 }

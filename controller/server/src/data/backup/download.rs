@@ -42,6 +42,7 @@ pub(crate) async fn make(
         from: caller.from(),
         token: caller.token().clone(),
         action: Endpoint::Backup.name(),
+        deed: None,
         method: Method::GET,
         uri,
         status: StatusCode::OK.as_u16(),
