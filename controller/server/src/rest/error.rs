@@ -126,6 +126,13 @@ impl From<ProposeError> for ApiError {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::Rejected(rejected) => rejected.into(),
+            ProposeError::TooLarge { commands: 1, bytes } => Self::new(
+                ErrorCode::TooLarge,
+                format!(
+                    "the change was not made: it takes {bytes} bytes to store, and the limit for one change is 1 MiB, \
+                     or about 8,000 short variables; split it"
+                ),
+            ),
             ProposeError::TooLarge { .. } => {
                 Self::new(ErrorCode::TooLarge, format!("the change was not made: {error}; split it"))
             }
