@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use pontoon_balancer::{Balancer, BalancerError, HandoverError, ReloadError, reload};
@@ -279,33 +279,22 @@ async fn a_failed_handover_changes_nothing() {
 }
 
 #[tokio::test]
-async fn connections_waiting_at_an_abandoned_address_are_served() {
+async fn connections_to_an_abandoned_address_are_served() {
     let fixture = Fixture::start().await;
-    let served = Arc::<AtomicUsize>::default();
     let servo = Servo::answering("hi").await;
     fixture.route(1, vec![route("a.example", &[servo.address])]);
     let old = fixture.address();
     let mut elsewhere = config(fixture.folder.path(), vec![NOBODY.parse().unwrap()]);
     elsewhere.listen = Servo::refusing().await;
+    // Before the handover: the kernel resets one that arrives between the last accept and the close of the socket.
     let mut waiting = Vec::new();
+    for _ in 0..20 {
+        waiting.push(Client { stream: tokio::io::BufReader::new(TcpStream::connect(old).await.unwrap()) });
+    }
     let newer = within("the next process", Balancer::start(elsewhere)).await.unwrap();
     assert_ne!(newer.address(), old);
-    // The former process has not been polled since, so these wait in the backlog of its sockets.
-    for _ in 0..20 {
-        if let Ok(stream) = TcpStream::connect(old).await {
-            waiting.push(pontoon_kit::spawn({
-                let served = served.clone();
-                async move {
-                    let mut client = Client { stream: tokio::io::BufReader::new(stream) };
-                    assert_eq!(client.ask(&get("a.example")).await.text(), "hi");
-                    served.fetch_add(1, Ordering::SeqCst);
-                }
-            }));
-        }
-    }
-    for client in waiting {
-        client.await.unwrap();
-    }
+    let ask = async |mut client: Client| assert_eq!(client.ask(&get("a.example")).await.text(), "hi");
+    futures_util::future::join_all(waiting.into_iter().map(ask)).await;
     leave(fixture.balancer).await.unwrap();
     within("the end of the old address", async {
         while TcpStream::connect(old).await.is_ok() {

@@ -204,4 +204,11 @@ mod tests {
             assert_eq!(accepted.tcp_keepalive_time().unwrap(), KEEP_ALIVE);
         }
     }
+
+    #[tokio::test]
+    async fn the_backlog_of_a_closing_socket_is_accepted() {
+        let listener = bind("127.0.0.1:0".parse().unwrap(), false).unwrap();
+        let clients = [(); 20].map(|()| std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap());
+        assert_eq!(accept_backlog(tokio::net::TcpListener::from_std(listener).unwrap()).count(), clients.len());
+    }
 }
