@@ -126,8 +126,8 @@ mod tests {
 
     #[test]
     fn a_base_domain_is_a_plain_host_name() {
-        assert_eq!(parse_base_domain("Apps.Example.org").as_deref(), Ok("apps.example.org"));
-        for bad in ["", "*.example.org", "example.org/apps", "a b.org", "https://example.org", "192.0.2.1"] {
+        assert_eq!(parse_base_domain("https://Apps.Example.org/").as_deref(), Ok("apps.example.org"));
+        for bad in ["", "*.example.org", "example.org/apps", "a b.org", "https://example.org/apps", "192.0.2.1"] {
             assert!(parse_base_domain(bad).is_err(), "{bad}");
         }
     }

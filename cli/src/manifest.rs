@@ -73,19 +73,24 @@ impl Manifest {
 
     fn parse_whole(text: &str, path: &Path) -> Result<Self, ManifestError> {
         if let Err(error) = toml::from_str::<whole::Manifest>(text) {
-            return Err(unknown_key(text, path, &error)
-                .unwrap_or_else(|| ManifestError::Parse { path: path.to_owned(), source: Box::new(error) }));
+            return Err(unknown_key(text, path, &error).unwrap_or_else(|| unparsed(text, path, error)));
         }
         whole::Manifest::parse(text).map_err(ManifestError::Refused)?;
         Self::parse(text, path)
     }
 
     fn parse(text: &str, path: &Path) -> Result<Self, ManifestError> {
-        let raw: Raw = toml::from_str(text)
-            .map_err(|source| ManifestError::Parse { path: path.to_owned(), source: Box::new(source) })?;
+        let raw: Raw = toml::from_str(text).map_err(|source| unparsed(text, path, source))?;
         let scale = whole::initial_scale(&raw.scale)
             .map_err(|problem| ManifestError::Scale { path: path.to_owned(), problem })?;
         Ok(Self { name: raw.name, scale, secrets: raw.secrets })
+    }
+}
+
+fn unparsed(text: &str, path: &Path, error: toml::de::Error) -> ManifestError {
+    match whole::odd_space(text) {
+        Some(why) => ManifestError::Refused(format!("{}: {why}", path.display())),
+        None => ManifestError::Parse { path: path.to_owned(), source: Box::new(error) },
     }
 }
 
