@@ -8,6 +8,7 @@ permissions:
   contents: write
 
 env:
+  PONTOON_MANUAL_URL: ${{ github.server_url }}/${{ github.repository }}/tree/${{ github.ref_name }}/docs
   PONTOON_RELEASE_URL: ${{ github.server_url }}/${{ github.repository }}/releases/latest/download
 
 jobs:

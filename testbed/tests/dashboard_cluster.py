@@ -52,7 +52,8 @@ def server() -> Iterator[tuple[str, list[bytes]]]:
 
 
 def settings(visitor: Visitor, folder: str, controllers: list[int]) -> None:
-    visitor.sees("1 of 6 done", "If this fails:", "leader")
+    visitor.until("If this fails:")
+    visitor.sees("1 of 6 done", "leader")
     create(visitor, folder, "shop")
     visitor.press("link", "Settings")
     visitor.in_dialog("Change labels", {"Add or change": f"team = {MARKUP}"})
@@ -68,6 +69,7 @@ def settings(visitor: Visitor, folder: str, controllers: list[int]) -> None:
     visitor.send("Add the drain", {"Name": "archive", "URL": MARKUP})
     visitor.is_refused("URL", MARKUP, "URL")
     team(visitor)
+    search_and_limits(visitor)
     every_page(visitor)
     visitor.open("/apps/shop/metrics")
     expect(visitor.page.get_by_role("group", name="Servos: at most 1")).to_be_visible(timeout=150_000)
@@ -78,13 +80,31 @@ def settings(visitor: Visitor, folder: str, controllers: list[int]) -> None:
 
 def team(visitor: Visitor) -> None:
     visitor.press("link", "People")
+    people = visitor.page.url
+    visitor.in_dialog("Invite", {"E-mail address": "me@example.org"})
+    visitor.sees(people.replace("/people", "/sign-in/invitation"))
+    visitor.press("link", "Continue")
     visitor.in_dialog("Invite", {"E-mail address": "dev@example.org"})
-    visitor.sees("/sign-in/invitation")
+    visitor.sees("this account has no role")
+    visitor.send("Invite")
+    visitor.press("link", "Activity")
+    visitor.sees("invited me@example.org (cluster admin)", "invited dev@example.org (no role)")
     visitor.open("/projects")
     visitor.in_dialog("Create a project", {"Name": "team"})
     visitor.in_dialog("Add a member", {"E-mail address": "dev@example.org", "Role in the project": "viewer"})
     visitor.in_dialog("Change the quota", {"App limit": "2"})
     visitor.sees("dev@example.org viewer", "Apps 0 of 2")
+
+
+def search_and_limits(visitor: Visitor) -> None:
+    for word, page in {"deployments": "Releases", "servers": "Machines", "storage": "Data", "docs": "Manual"}.items():
+        visitor.open(f"/search?q={word}")
+        visitor.sees(page)
+    with Path("large.zip").open("wb") as archive:
+        archive.truncate(257 << 20)
+    visitor.open("/apps/shop/deploy")
+    visitor.fill("Or an archive", "large.zip")
+    assert "may have 256M" in visitor.field("Or an archive").evaluate("field => field.validationMessage")
 
 
 def every_page(visitor: Visitor) -> None:

@@ -13,6 +13,12 @@ RULES = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"
 PATIENCE = 60
 IMAGE_PATIENCE = 400
 MOST_TABS = 150
+# The controls that are cut off at the side of the screen, or of a part of the page that scrolls.
+OUT_OF_REACH = """controls => controls.filter(control => {
+    const frame = (control.closest("dialog, .scroll") ?? document.body).getBoundingClientRect();
+    const own = control.getBoundingClientRect();
+    return control.checkVisibility() && (own.left < frame.left - 1 || own.right > frame.right + 1);
+}).map(control => control.textContent || control.name)"""
 
 
 class Visitor:
@@ -117,10 +123,13 @@ class Visitor:
         if not self.has_script:
             return
         self.page.evaluate(self.axe)
-        for width, scheme in [(360, "dark"), (360, "light"), (1440, "dark"), (1440, "light")]:
+        for width, scheme in [(360, "dark"), (375, "light"), (1440, "dark"), (1440, "light")]:
             self.page.set_viewport_size({"width": width, "height": 900})
             self.page.emulate_media(color_scheme=scheme)
             found = self.page.evaluate("rules => axe.run(document, {runOnly: rules, resultTypes: ['violations']}).then(result => result.violations)", RULES)
             said = [(one["id"], [node["target"] for node in one["nodes"]]) for one in found]
             assert not said, f"{self.page.url} at {width} px, {scheme}: {said}"
             assert self.page.evaluate("document.documentElement.scrollWidth") <= width, f"{self.page.url} is too wide"
+            if width <= 375:
+                cut_off = self.page.eval_on_selector_all("main :is(a, button, input, select, summary)", OUT_OF_REACH)
+                assert not cut_off, f"{self.page.url} at {width} px needs sideways scrolling for {cut_off}"

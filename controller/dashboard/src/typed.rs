@@ -69,6 +69,11 @@ impl Typed {
         required(name, self.optional(name)?)
     }
 
+    /// As the CLI reads it.
+    pub(crate) fn domain(&self, name: &str) -> Answer<Option<pontoon_model::Domain>> {
+        self.read(name, pontoon_source::domain::parse)
+    }
+
     pub(crate) fn number<T: FromStr>(&self, name: &str) -> Answer<Option<T>> {
         self.read(name, |text| text.parse().map_err(|_| "Enter a whole number that is not too large, as in 2."))
     }

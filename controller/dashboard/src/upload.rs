@@ -1,10 +1,9 @@
 //! Uploads from browsers: an archive, or a folder as a list of files.
 
-use std::collections::BTreeMap;
+mod folder;
+
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read, Seek as _, SeekFrom};
-use std::ops::Range;
-use std::path::Path;
+use std::io::{self, Seek as _};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -14,13 +13,15 @@ use flate2::write::GzEncoder;
 use futures_util::{TryStreamExt as _, stream};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
-use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use multer::{Constraints, Field, Multipart, SizeLimit};
-use pontoon_api::builds::source::{MAX_PACKED, MAX_TEXT};
-use pontoon_kit::text::decode_lossy;
+use pontoon_api::Source;
+use pontoon_api::builds::source::MAX_PACKED;
+use pontoon_source::pack::{self, Packed};
+use pontoon_source::packed::secret_warning;
 use tokio::io::AsyncWriteExt as _;
 use tokio_util::io::ReaderStream;
 
+use self::folder::{Folder, Packer};
 use crate::failure::{Answer, Failure};
 use crate::submit::{self, Submitted};
 
@@ -29,13 +30,12 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// What an unpacked folder may have. The API limits the packed archive.
 const MAX_FOLDER: u64 = 2 * 1024 * 1024 * 1024;
 const MAX_FILES: usize = 200_000;
-/// In the order in which their rules apply, which is also that of their names.
-const IGNORE_FILES: [&str; 2] = [".gitignore", ".pontoonignore"];
-/// Folders that builds make anew, and that may have more files than everything else.
-const LEFT_OUT: [&str; 4] = [".git", "node_modules", ".venv", "__pycache__"];
 
 /// An uploaded source, which can be read more than once.
-pub(crate) struct Archive(File);
+pub(crate) enum Archive {
+    File(File),
+    Folder(Box<Packed>),
+}
 
 impl Archive {
     /// Of a few small files.
@@ -43,23 +43,51 @@ impl Archive {
         let pack = || {
             let mut archive = tar::Builder::new(GzEncoder::new(tempfile::tempfile()?, Compression::fast()));
             for (path, text) in files {
-                archive.append_data(&mut header(text.len() as u64, 0o644), path, text.as_bytes())?;
+                archive.append_data(&mut header(text.len() as u64), path, text.as_bytes())?;
             }
             archive.into_inner()?.finish()
         };
-        pack().map(Self).map_err(Failure::internal)
+        pack().map(Self::File).map_err(Failure::internal)
+    }
+
+    /// Adds what `pontoon deploy` says about the files of a folder.
+    pub(crate) fn annotate(&self, mut source: Source) -> Source {
+        if let Self::Folder(packed) = self {
+            source.notes.extend(warnings(packed).chain(packed.docker_note(&source.runtime)));
+            source.plan.extend(left_out(packed));
+        }
+        source
+    }
+
+    /// The same for the folder of a compose file.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let Self::Folder(packed) = self else { return Vec::new() };
+        packed.warnings.iter().cloned().chain(left_out(packed)).collect()
     }
 
     pub(crate) fn body(&self) -> Answer<Body> {
-        let file = (&self.0).rewind().and_then(|()| self.0.try_clone()).map_err(Failure::internal)?;
+        let mut file = match self {
+            Self::File(file) => file,
+            Self::Folder(packed) => packed.file.as_file(),
+        };
+        let file = file.rewind().and_then(|()| file.try_clone()).map_err(Failure::internal)?;
         Ok(Body::from_stream(ReaderStream::new(tokio::fs::File::from_std(file))))
     }
 }
 
-fn header(size: u64, mode: u32) -> tar::Header {
+fn warnings(packed: &Packed) -> impl Iterator<Item = String> {
+    packed.warnings.iter().cloned().chain(packed.secrets.iter().map(|path| secret_warning(path)))
+}
+
+fn left_out(packed: &Packed) -> Option<String> {
+    let names = Vec::from_iter(packed.ignored.iter().map(|path| path.to_string_lossy()));
+    (!names.is_empty()).then(|| format!("left out: {}", pontoon_source::listed(&names)))
+}
+
+fn header(size: u64) -> tar::Header {
     let mut header = tar::Header::new_gnu();
     header.set_size(size);
-    header.set_mode(mode);
+    header.set_mode(0o644);
     header
 }
 
@@ -113,37 +141,36 @@ pub(crate) async fn stream(form: &mut Submitted, request: Request) -> Answer<Opt
 
 /// The field `archive`, or the folder in `files`; `None` if neither was chosen.
 pub(crate) async fn source(form: &mut Submitted, request: Request) -> Answer<Option<Archive>> {
-    receive(request, |name: &str, value: &str| form.add(name, value)).await
+    receive(request, pack::pack_uploaded, |name: &str, value: &str| form.add(name, value)).await
 }
 
-async fn receive(request: Request, add: impl FnMut(&str, &str) -> Answer<()>) -> Answer<Option<Archive>> {
-    let mut parts = Parts::of(request, SizeLimit::new().whole_stream(MAX_FOLDER).per_field(MAX_PACKED.0), add)?;
-    let mut spool = tokio::fs::File::from_std(tempfile::tempfile().map_err(Failure::internal)?);
-    let (mut files, mut end, mut archives) = (BTreeMap::new(), 0, 0);
+/// Like [`source`], for a compose file and what it needs.
+pub(crate) async fn project(form: &mut Submitted, request: Request) -> Answer<Option<Archive>> {
+    receive(request, pack::pack_uploaded_project, |name: &str, value: &str| form.add(name, value)).await
+}
+
+async fn receive(request: Request, pack: Packer, add: impl FnMut(&str, &str) -> Answer<()>) -> Answer<Option<Archive>> {
+    let limits = SizeLimit::new().whole_stream(MAX_FOLDER).for_field("archive", MAX_PACKED.0);
+    let mut parts = Parts::of(request, limits, add)?;
+    let (mut folder, mut archive) = (Folder::new()?, None);
     while let Some(mut field) = parts.next_file().await? {
-        if field.name() == Some("archive") {
-            append(&mut field, &mut spool).await?;
-            archives += 1;
-        } else if let Some(path) = field.file_name().and_then(inside) {
-            let start = end;
-            end += append(&mut field, &mut spool).await?;
-            files.insert(path, start..end);
-            if files.len() > MAX_FILES {
-                return Err(too_large());
-            }
+        let is_archive = field.name() == Some("archive");
+        if archive.is_some() || (is_archive && !folder.is_empty()) {
+            return Err(Failure::of_field("archive", "Choose a folder or an archive, not both."));
         }
-    }
-    let spool = spool.into_std().await;
-    match (archives, files.len()) {
-        (0, 0) => Ok(None),
-        (1, 0) => Ok(Some(Archive(spool))),
-        (0, _) => {
-            let packed =
-                pontoon_kit::spawn_blocking(move || Folder { spool, files }.pack()).await.map_err(Failure::internal)?;
-            Ok(Some(Archive(packed.map_err(Failure::internal)?)))
+        if !is_archive {
+            folder.add(&mut field).await?;
+            continue;
         }
-        _ => Err(Failure::of_field("archive", "Choose a folder or an archive, not both.")),
+        let mut file = tokio::fs::File::from_std(tempfile::tempfile().map_err(Failure::internal)?);
+        append(&mut field, &mut file).await?;
+        archive = Some(Archive::File(file.into_std().await));
     }
+    if folder.is_empty() {
+        return Ok(archive);
+    }
+    let packed = pontoon_kit::spawn_blocking(move || folder.pack(pack)).await.map_err(Failure::internal)??;
+    Ok(Some(Archive::Folder(Box::new(packed))))
 }
 
 /// Returns the length of the field.
@@ -157,85 +184,31 @@ async fn append(field: &mut Field<'_>, file: &mut tokio::fs::File) -> Answer<u64
     Ok(length)
 }
 
-fn too_large() -> Failure {
-    Failure::new(
-        StatusCode::PAYLOAD_TOO_LARGE,
-        format!(
-            "An upload may have {MAX_FILES} files of up to {MAX_PACKED}, and 2 GiB in all. `pontoon deploy` skips \
-             the files that .gitignore lists."
-        ),
-    )
+/// The most bytes of a field, and what its user is told otherwise.
+fn limit(field: &str) -> (u64, String) {
+    if field == "files" {
+        let why =
+            format!("A folder may have {MAX_FILES} files and 2 GiB, with the ignored ones. Use `pontoon deploy`.");
+        return (MAX_FOLDER, why);
+    }
+    (MAX_PACKED.0, format!("An archive may have {MAX_PACKED}. Leave out installed packages and build output."))
+}
+
+/// As JSON, for the script that checks them before anything is sent.
+pub(crate) fn limits() -> String {
+    serde_json::json!({ "files": limit("files"), "archive": limit("archive") }).to_string()
+}
+
+fn too_large(field: &str) -> Failure {
+    Failure { status: StatusCode::PAYLOAD_TOO_LARGE, ..Failure::of_field(field, limit(field).1) }
 }
 
 fn refused(error: multer::Error) -> Failure {
     match error {
-        multer::Error::FieldSizeExceeded { .. } | multer::Error::StreamSizeExceeded { .. } => too_large(),
+        multer::Error::FieldSizeExceeded { .. } => too_large("archive"),
+        multer::Error::StreamSizeExceeded { .. } => too_large("files"),
         error => Failure::invalid(format!("The upload was interrupted: {error}. Send it again.")),
     }
-}
-
-/// The path below the chosen folder, whose own name comes first; `None` if the file is left out.
-fn inside(path: &str) -> Option<String> {
-    let parts: Vec<&str> = path.split('/').skip(1).collect();
-    let is_plain = |part: &&str| !part.is_empty() && **part != *"." && **part != *".." && !LEFT_OUT.contains(part);
-    (!parts.is_empty() && parts.iter().all(is_plain)).then(|| parts.join("/"))
-}
-
-/// The files of a folder. They are packed when all have arrived, since the rules of what to leave out may come last.
-struct Folder {
-    /// All contents, one after the other.
-    spool: File,
-    /// Where each file is in the spool, by its path.
-    files: BTreeMap<String, Range<u64>>,
-}
-
-impl Folder {
-    fn pack(&self) -> io::Result<File> {
-        let rules = self.rules()?;
-        let mut archive = tar::Builder::new(GzEncoder::new(tempfile::tempfile()?, Compression::fast()));
-        for (path, place) in self.files.iter().filter(|(path, _)| !is_ignored(&rules, Path::new(path))) {
-            let mut content = BufReader::new(self.open(place)?);
-            // Browsers do not say which files are programs; those that name their interpreter are.
-            let start = content.fill_buf()?;
-            let is_program = start.starts_with(b"#!") || start.starts_with(b"\x7fELF");
-            let mut header = header(place.end - place.start, if is_program { 0o755 } else { 0o644 });
-            archive.append_data(&mut header, path, content)?;
-        }
-        archive.into_inner()?.finish()
-    }
-
-    fn open(&self, place: &Range<u64>) -> io::Result<impl Read> {
-        (&self.spool).seek(SeekFrom::Start(place.start))?;
-        Ok((&self.spool).take(place.end - place.start))
-    }
-
-    /// The ignore rules of each folder that has any, up to a length for all of them together.
-    fn rules(&self) -> io::Result<BTreeMap<&Path, Gitignore>> {
-        let (mut builders, mut room) = (BTreeMap::new(), MAX_TEXT.0);
-        for (path, place) in self.files.iter().map(|(path, place)| (Path::new(path), place)) {
-            let Some(folder) = path.parent().filter(|_| IGNORE_FILES.iter().any(|name| path.ends_with(name))) else {
-                continue;
-            };
-            room = room.checked_sub(place.end - place.start).ok_or_else(|| {
-                io::Error::other(format!("the ignore files have more than {MAX_TEXT}; write patterns such as *.log"))
-            })?;
-            let mut content = Vec::new();
-            self.open(place)?.read_to_end(&mut content)?;
-            let builder = builders.entry(folder).or_insert_with(|| GitignoreBuilder::new(folder));
-            // Git passes over a line that is no pattern, too.
-            decode_lossy(&content).lines().for_each(|line| drop(builder.add_line(None, line)));
-        }
-        builders.into_iter().map(|(folder, rules)| Ok((folder, rules.build().map_err(io::Error::other)?))).collect()
-    }
-}
-
-/// As in git: the nearest rule decides, and nothing in an ignored folder comes back.
-fn is_ignored(rules: &BTreeMap<&Path, Gitignore>, file: &Path) -> bool {
-    file.ancestors().any(|path| {
-        let above = path.ancestors().skip(1).filter_map(|folder| rules.get(folder));
-        let nearest = above.map(|rules| rules.matched(path, path != file)).find(|found| !found.is_none());
-        nearest.is_some_and(|found| found.is_ignore())
-    })
 }
 
 #[cfg(test)]
@@ -244,8 +217,7 @@ mod tests {
 
     use super::*;
 
-    /// The files that are packed of a folder as a browser sends it, with their contents.
-    async fn packed(files: &[(&str, &str)]) -> Vec<(String, String)> {
+    async fn sent(files: &[(&str, &str)], pack: Packer) -> Answer<Archive> {
         let part = |(path, content): &(&str, &str)| {
             format!(
                 "--b\r\nContent-Disposition: form-data; name=\"files\"; filename=\"shop/{path}\"\r\n\r\n{content}\r\n"
@@ -253,10 +225,15 @@ mod tests {
         };
         let form = files.iter().map(part).collect::<String>() + "--b--\r\n";
         let request = Request::builder().header(CONTENT_TYPE, "multipart/form-data; boundary=b").body(form.into());
-        let archive = receive(request.unwrap(), |_, _| Ok(())).await.unwrap().unwrap();
+        receive(request.unwrap(), pack, |_, _| Ok(())).await.map(Option::unwrap)
+    }
+
+    /// The files that are packed of a folder as a browser sends it, with their contents.
+    async fn packed(files: &[(&str, &str)]) -> Vec<(String, String)> {
+        let archive = sent(files, pack::pack_uploaded).await.unwrap();
         let archive = archive.body().unwrap().collect().await.unwrap().to_bytes();
         let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(&archive[..]));
-        let entries = archive.entries().unwrap().map(Result::unwrap);
+        let entries = archive.entries().unwrap().map(Result::unwrap).filter(|one| one.header().entry_type().is_file());
         entries.map(|entry| (entry.path().unwrap().display().to_string(), io::read_to_string(entry).unwrap())).collect()
     }
 
@@ -280,14 +257,23 @@ mod tests {
         assert_eq!(found, expected.map(|(path, content)| (path.to_owned(), content.to_owned())));
     }
 
-    #[test]
-    fn files_keep_their_path_below_the_chosen_folder() {
-        assert_eq!(inside("shop/src/main.py").as_deref(), Some("src/main.py"));
-        assert_eq!(inside("shop/.env.example").as_deref(), Some(".env.example"));
-        for left_out in
-            ["shop/.git/config", "shop/web/node_modules/a/index.js", "shop", "", "shop/../etc/passwd", "shop//a"]
-        {
-            assert_eq!(inside(left_out), None, "{left_out}");
-        }
+    #[tokio::test]
+    async fn a_folder_loses_what_the_cli_leaves_out() {
+        let files = [(".env", ""), ("venv/pyvenv.cfg", ""), ("compose.yaml", ""), (".dockerignore", ".env\n*.yaml")];
+        assert_eq!(sent(&files, pack::pack_uploaded).await.unwrap().notes(), ["left out: .env, compose.yaml, venv"]);
+        assert_eq!(sent(&files, pack::pack_uploaded_project).await.unwrap().notes(), ["left out: venv"]);
+    }
+
+    #[tokio::test]
+    async fn only_paths_below_the_chosen_folder_are_written() {
+        let found = packed(&[("a", ""), (".git/config", ""), ("../b", ""), ("/c", ""), ("d/./e", "")]).await;
+        assert_eq!(found, [("a".to_owned(), String::new())]);
+    }
+
+    #[tokio::test]
+    async fn a_refusal_names_the_field_and_no_path_of_the_controller() {
+        let failure = sent(&[(".pontoonignore", "{a\n")], pack::pack_uploaded).await.err().unwrap();
+        assert_eq!(failure.field.as_deref(), Some("files"));
+        assert!(failure.message.contains("of the folder: .pontoonignore: "), "{}", failure.message);
     }
 }

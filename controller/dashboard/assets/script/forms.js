@@ -6,7 +6,17 @@ document.addEventListener("input", ({ target }) => {
     // The files of a form are alternatives, and browsers have no button that empties one.
     for (const other of target.form.querySelectorAll("[type=file]")) if (other !== target) other.value = "";
     target.form.querySelector("[name=_confirmed]")?.setAttribute("value", "");
+    checkSizes(target.form);
+    target.reportValidity();
 });
+
+function checkSizes(form) {
+    const limits = JSON.parse(form.querySelector("[data-limits]")?.dataset.limits ?? "{}");
+    for (const [name, [most, why]] of Object.entries(limits)) {
+        const size = Array.from(form.elements[name].files).reduce((sum, file) => sum + file.size, 0);
+        form.elements[name].setCustomValidity(size > most ? why : "");
+    }
+}
 
 function showRefusal(form, refusal) {
     form.querySelectorAll(".refusal").forEach((old) => old.remove());

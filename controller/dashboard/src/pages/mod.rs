@@ -1,9 +1,10 @@
 //! One file for each page, with its routes and the handlers of its forms.
 
-mod app;
+pub(crate) mod app;
 mod cluster;
 mod data;
 mod home;
+mod manual;
 mod new;
 mod operations;
 mod prelude;
@@ -32,6 +33,7 @@ pub(crate) fn routes() -> Routes {
         cluster::routes(),
         team::routes(),
         reference::routes(),
+        manual::routes(),
     ]
     .concat()
 }

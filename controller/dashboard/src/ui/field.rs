@@ -223,7 +223,9 @@ impl Field {
                     input #(id) type="checkbox" name=(name) value="true" checked[value == "true"] required[required] aria-describedby=(notes) aria-invalid=[invalid];
                 }
                 Kind::File | Kind::Folder => {
-                    input #(id) type="file" name=(name) webkitdirectory[self.kind == Kind::Folder] required[required] aria-describedby=(notes) aria-invalid=[invalid];
+                    input #(id) type="file" name=(name) webkitdirectory[self.kind == Kind::Folder] required[required]
+                        data-limits=[(self.kind == Kind::Folder).then(crate::upload::limits)]
+                        aria-describedby=(notes) aria-invalid=[invalid];
                 }
             }
         }

@@ -40,23 +40,24 @@ macro_rules! places {
 
 places!(Section {
     Overview: "/", "Overview", Map, ShowStatus, "home sites status problems";
-    Apps: "/apps", "Apps", App, ListApps, "";
+    Apps: "/apps", "Apps", App, ListApps, "applications deployments deploys websites";
     Projects: "/projects", "Projects", Folder, ListProjects, "compose members quota";
-    Data: "/data", "Databases", Database, ListServices, "volumes services postgres standby replicas";
+    Data: "/data", "Databases", Database, ListServices, "storage disks volumes services postgres standby replicas";
     Templates: "/templates", "Templates", Grid, SearchTemplates, "gallery catalogue";
     Operations: "/operations", "Operations", Clock, ListOperations, "tasks progress cancel";
     Trash: "/trash", "Trash", Archive, ListTrash, "deleted undo restore";
-    Machines: "/hosts", "Machines", Machine, ListHosts, "hosts controllers balancers network join";
+    Machines: "/hosts", "Machines", Machine, ListHosts, "servers nodes hosts controllers balancers network join";
     Pools: "/pools", "Cloud pools", Cloud, ListPools, "cloud ec2 hetzner digitalocean";
     Https: "/https", "HTTPS", Lock, ShowAcme, "base domain certificates acme tls ssl";
     Backups: "/backups", "Backups", Archive, ShowBackups, "s3";
     Alerts: "/alerts", "Alerts", Bell, ListWebhooks, "webhooks notifications slack mail";
     LogDrains: "/log-drains", "Log drains", Lines, ListLogDrains, "syslog";
     People: "/people", "People", People, ListUsers, "users invite team sso sign-in";
-    Tokens: "/tokens", "Tokens", Key, ListTokens, "";
-    Activity: "/activity", "Activity", Pulse, ShowAudit, "audit";
-    Reference: "/reference", "API", Code, ShowOpenApi, "rest reference";
+    Tokens: "/tokens", "Tokens", Key, ListTokens, "api keys";
+    Activity: "/activity", "Activity", Pulse, ShowAudit, "audit log history changes";
     Account: "/account", "Account", Person, ShowAccount, "password totp 2fa sessions";
+    Manual: "/manual", "Manual", Lines, ShowOpenApi, "docs documentation help guide tutorial";
+    Reference: "/reference", "API", Code, ShowOpenApi, "rest reference docs";
 });
 
 impl Section {
@@ -71,23 +72,24 @@ impl Section {
             | Self::Operations
             | Self::Trash => "",
             Self::Machines | Self::Pools | Self::Https | Self::Backups | Self::Alerts | Self::LogDrains => "Cluster",
-            Self::People | Self::Tokens | Self::Activity | Self::Reference | Self::Account => "Access",
+            Self::People | Self::Tokens | Self::Activity | Self::Account => "Access",
+            Self::Manual | Self::Reference => "Help",
         }
     }
 }
 
 places!(Tab {
-    Overview: "", "Overview", App, ShowApp, "servos restart terminal";
+    Overview: "", "Overview", App, ShowApp, "servos containers shell console restart terminal";
     Deploy: "/deploy", "Deploy", Branch, ShowGit, "git repository image previews";
-    Releases: "/releases", "Releases", Layers, ListReleases, "rollback builds canary";
+    Releases: "/releases", "Releases", Layers, ListReleases, "deployments history rollback builds canary";
     Logs: "/logs", "Logs", Lines, AppLogs, "output";
     Metrics: "/metrics", "Metrics", Pulse, AppHistory, "charts";
-    Variables: "/variables", "Variables", Key, ShowEnv, "environment secrets";
+    Variables: "/variables", "Variables", Key, ShowEnv, "environment config secrets";
     Scaling: "/scaling", "Scaling", Grid, ShowAutoscale, "autoscaling autoscale memory";
     Jobs: "/jobs", "Jobs", Clock, ListJobs, "cron run";
     Domains: "/domains", "Domains", Globe, ListDomains, "dns ports";
     Traffic: "/traffic", "Traffic", Lock, ShowTraffic, "maintenance password";
-    Data: "/data", "Data", Database, ShowData, "database volumes snapshots restore";
+    Data: "/data", "Data", Database, ShowData, "storage disks database volumes snapshots restore";
     Settings: "/settings", "Settings", Folder, ShowLimits, "labels delete destroy";
 });
 

@@ -105,7 +105,7 @@ impl Page {
                 (self.heading())
                 (content)
                 @if let Some(done) = visit.as_ref().and_then(|visit| visit.done.as_ref()) {
-                    div.toast #toast data-keep role="status" { (Icon::Good) (done) }
+                    div.toast #toast data-keep role="status" { (Icon::Good) span { (message(done)) } }
                 }
             }
             dialog #search aria-label="Search" {

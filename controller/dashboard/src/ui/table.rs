@@ -1,6 +1,6 @@
 //! Tables, and lists that can grow.
 
-use maud::{Markup, html};
+use maud::{Markup, PreEscaped, html};
 
 use super::{Icon, empty, id_of};
 use crate::visit;
@@ -10,16 +10,38 @@ const PAGE: usize = 24;
 /// Fewer are read faster than they are searched.
 const SEARCHED_FROM: usize = 10;
 
-/// A table that scrolls sideways on narrow screens, also by keyboard. A column without a name has actions.
+/// On a phone, each row is a block. Otherwise a wide table scrolls sideways, also by keyboard.
+/// A column without a name has actions.
 pub(crate) fn table(label: &str, columns: &[&str], rows: Markup) -> Markup {
     html! {
         div.scroll tabindex="0" role="region" aria-label={ "List of " (label) } {
             table {
                 thead { tr { @for column in columns { th scope="col" { @if column.is_empty() { span.hidden { "Actions" } } (column) } } } }
-                tbody { (rows) }
+                tbody { (labelled(columns, &rows)) }
             }
         }
     }
+}
+
+/// Gives each cell the name of its column. Text and attributes are escaped, so every `<` begins a tag.
+fn labelled(columns: &[&str], rows: &Markup) -> Markup {
+    let (mut all, mut names, mut inner_tables) = (String::new(), columns.iter(), 0);
+    for part in rows.0.split_inclusive('<') {
+        let (tag, rest) = part.split_at(part.find([' ', '>']).unwrap_or_default());
+        all.push_str(tag);
+        match (tag, inner_tables) {
+            ("table", _) => inner_tables += 1,
+            ("/table", _) => inner_tables -= 1,
+            ("tr", 0) => names = columns.iter(),
+            ("td" | "th", 0) => {
+                let name = html! { (names.next().unwrap_or(&"")) };
+                all.extend([" data-label=\"", &name.0, "\""]);
+            }
+            _ => {}
+        }
+        all.push_str(rest);
+    }
+    PreEscaped(all)
 }
 
 /// One page of the items that match a search. Both are parameters of the address, named after the list.
@@ -87,5 +109,18 @@ impl<'a, T> List<'a, T> {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cells_get_the_names_of_their_own_columns() {
+        let inner = html! { table { tr { td { "<td >" } } } };
+        let rows = html! { tr { th { (inner) } td {} } tr { td {} } };
+        let expected = html! { tr { th data-label="A" { (inner) } td data-label="<" {} } tr { td data-label="A" {} } };
+        assert_eq!(labelled(&["A", "<"], &rows).0, expected.0);
     }
 }

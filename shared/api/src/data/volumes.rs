@@ -27,8 +27,12 @@ pub struct Volume {
 impl Volume {
     /// As in `3G of 10G`.
     pub fn usage(&self) -> String {
-        let used = self.used.map_or_else(|| "unknown".to_owned(), |used| used.to_string());
-        self.size.map_or(used.clone(), |size| format!("{used} of {size}"))
+        match (self.used, self.size) {
+            (Some(used), Some(size)) => format!("{used} of {size}"),
+            (Some(used), None) => used.to_string(),
+            (None, Some(size)) => format!("not measured (limit {size})"),
+            (None, None) => "unknown".to_owned(),
+        }
     }
 }
 

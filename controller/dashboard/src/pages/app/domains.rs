@@ -146,12 +146,20 @@ fn port_card(app: &App, ports: &[Port]) -> Markup {
     card("TCP ports").about("For processes that do not speak HTTP.").action(add).show(list)
 }
 
-async fn add(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    let added = form.send(call::add_domain(&app, &AddDomain { domain: form.get("domain")? })).await?;
+async fn add(form: Submitted, Path(app): Path<AppName>) -> Answer<Response> {
+    let domain = crate::typed::required("domain", form.domain("domain")?)?;
+    domain.check_reachable().map_err(|error| Failure::of_field("domain", error))?;
+    let added = form.send(call::add_domain(&app, &AddDomain { domain: domain.to_string() })).await?;
     let what = if added.already { "The app has this domain already" } else { "Added the domain" };
-    let records =
-        String::from_iter(added.records.iter().flatten().map(|record| format!(". It needs the DNS record `{record}`")));
-    done(Tab::Domains.of(&app), format!("{what}{records}"))
+    let Some(records) = added.records.filter(|records| !records.is_empty()) else {
+        return Ok(done(Tab::Domains.of(&app), what)?.into_response());
+    };
+    let content = html! {
+        p { "Create these records at your DNS provider, then choose Check DNS." }
+        (crate::pages::cluster::dns::record_table(&records))
+        p.hint { "To see them later, add the domain again." }
+    };
+    Ok(Page::of_app(&app, Tab::Domains).result(what, content, &Tab::Domains.of(&app)).into_response())
 }
 
 async fn remove(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

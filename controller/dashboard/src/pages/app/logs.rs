@@ -47,10 +47,15 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         div.card {
             form.filter role="search" {
                 (Field::text("text", "Lines that contain").value(query.raw("text")))
-                (Field::text("servo", "Servo or process").example("web or s12").value(query.raw("servo")))
-                (Field::moment("since", "From (UTC)").value(query.raw("since")))
-                (Field::moment("until", "Until (UTC)").value(query.raw("until")))
                 button.primary { "Filter" }
+                details open[filter.servo.is_some() || filter.since.or(filter.until).is_some()] {
+                    summary { "Servo and time" }
+                    div.filter {
+                        (Field::text("servo", "Servo or process").example("web or s12").value(query.raw("servo")))
+                        (Field::moment("since", "From (UTC)").value(query.raw("since")))
+                        (Field::moment("until", "Until (UTC)").value(query.raw("until")))
+                    }
+                }
                 @if is_search { a.button href=(Tab::Logs.of(&app)) { "Clear" } }
                 a.button download href={ "/apps/" (app) "/logs/download?" (kept) } { "Download" }
             }

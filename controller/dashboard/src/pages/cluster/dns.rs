@@ -1,6 +1,6 @@
 //! The DNS records of the base domain, and the balancers as its name servers.
 
-use pontoon_api::traffic::dns::{BaseDomain, SetNameServers};
+use pontoon_api::traffic::dns::{BaseDomain, DnsRecord, SetNameServers};
 
 use crate::pages::prelude::*;
 
@@ -19,15 +19,21 @@ async fn show(api: Api) -> Answer<Markup> {
             "Visitors are then sent only to healthy balancers, and all apps get HTTPS. The balancers need port 53, for UDP and TCP.",
         ),
     };
-    let list = List::new("records", &records, ToString::to_string).or(Icon::Globe, "No balancer has an address yet.");
-    let list = list.table(
-        &["Name", "Type", "Value"],
-        |one| html! { th scope="row" { (one.name) } td { (one.kind) } td { code { (one.value) } } },
-    );
+    let list = record_table(&records);
     let works = (name_servers && faults.is_empty()).then(|| format!("{name} is delegated to the balancers."));
     let content = html! { (notices(Tone::Good, works)) (notices(Tone::Warning, &faults)) (list) (notices(Tone::Neutral, &notes)) };
     Ok(Page::new(Section::Https, format!("DNS records of {name}"))
         .show(card("Records").about("Create these at your DNS provider.").action(switch).show(content)))
+}
+
+pub(crate) fn record_table(records: &[DnsRecord]) -> Markup {
+    if records.is_empty() {
+        return ui::empty(Icon::Globe, "No balancer has an address yet.");
+    }
+    let rows = html! {
+        @for one in records { tr { th scope="row" { (one.name) } td { (one.kind) } td { (ui::to_copy(&one.value)) } } }
+    };
+    ui::table("records", &["Name", "Type", "Value"], rows)
 }
 
 async fn set_name_servers(form: Submitted) -> Answer<Done> {

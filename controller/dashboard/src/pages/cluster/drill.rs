@@ -23,7 +23,7 @@ pub(crate) fn last(outage: &Outage) -> Markup {
         p.hint {
             @match outage.survived {
                 Some(drill) => { a href=(page_of(drill.operation)) { "Survived a drill" } " " (time(drill.at)) "." },
-                None => "No drill survived yet.",
+                None => "This site has not passed a drill yet.",
             }
             @if let Some(drill) = outage.failed_drill {
                 " " strong { a href=(page_of(drill.operation)) { "The last drill failed" } " " (time(drill.at)) "." }

@@ -132,7 +132,7 @@ fn certificate_card(certificates: &[Certificate]) -> Markup {
 
 async fn set_base_domain(form: Submitted) -> Answer<Done> {
     form.send(call::set_base_domain(&SetBaseDomain {
-        base_domain: form.get::<pontoon_model::Domain>("domain")?.to_string(),
+        base_domain: crate::typed::required("domain", form.domain("domain")?)?.to_string(),
     }))
     .await?;
     done(super::dns::PAGE, "Changed the base domain")

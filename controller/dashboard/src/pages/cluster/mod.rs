@@ -2,7 +2,7 @@
 
 mod alerts;
 mod backups;
-mod dns;
+pub(super) mod dns;
 pub(crate) mod drill;
 mod host;
 mod https;

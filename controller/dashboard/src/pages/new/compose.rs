@@ -38,13 +38,14 @@ pub(super) fn pull_field() -> Field {
 
 async fn deploy(mut form: Submitted, request: Request) -> Answer<Done> {
     visit::require(Endpoint::DeployProject)?;
-    let archive = upload::source(&mut form, request).await?;
+    let archive = upload::project(&mut form, request).await?;
     let (project, dry_run) = (form.get::<ProjectName>("name")?, !form.is_confirmed());
     if archive.is_some() == form.text("compose").is_some() {
         return Err(Failure::of_field("compose", "Either paste a compose file, or choose a folder or an archive."));
     }
     let set = new_values(&form, &project).await?;
     let (stores, text) = (!set.is_empty() && (!dry_run || archive.is_some()), form.raw("compose"));
+    let notes = archive.as_ref().map(upload::Archive::notes).unwrap_or_default();
     let body = match archive {
         Some(archive) => archive.body()?,
         None if dry_run && !set.is_empty() => {
@@ -63,7 +64,7 @@ async fn deploy(mut form: Submitted, request: Request) -> Answer<Done> {
     } else {
         plan
     }?;
-    form.confirm(review(&plan))?;
+    form.confirm(html! { (review(&plan)) (notices(Tone::Warning, &notes)) })?;
     done(format!("/projects/{project}"), "")
 }
 

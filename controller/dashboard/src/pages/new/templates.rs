@@ -107,7 +107,7 @@ async fn deploy(form: Submitted, Path((source, template)): Path<(String, String)
             .filter(|pair| !pair.1.is_empty())
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .collect(),
-        domains: form.text("domain").map(|domain| (String::new(), domain)).into_iter().collect(),
+        domains: form.domain("domain")?.map(|domain| (String::new(), domain.to_string())).into_iter().collect(),
         replicated_postgres: form.is_on("replicated"),
         digest: form.optional("_digest")?.filter(|_| !dry_run),
         dry_run,

@@ -1,5 +1,7 @@
 //! Accounts.
 
+use http::HeaderMap;
+use http::header::ORIGIN;
 use pontoon_api::accounts::{ChangeUser, Invitation, InviteUser, ResetUser, User};
 use pontoon_kit::clock;
 use pontoon_model::accounts::{Role, Roles};
@@ -34,8 +36,8 @@ async fn show(api: Api) -> Answer<Markup> {
     let invite = Form::new(Endpoint::InviteUser, "/people", "Invite").fields([
         Field::email("email", "E-mail address").required(),
         Field::one_of("project", "Project", projects).or_none("None"),
-        role_field(Role::Developer),
-        Field::switch("admin", "Admin of the whole cluster", false),
+        role_field(Role::Developer).hint("It counts only with a project."),
+        Field::switch("admin", "Admin of the whole cluster", users.is_empty()),
     ]);
     Ok(Page::of(Section::People)
         .action(invite.dialog("You get a link to send to them."))
@@ -61,25 +63,30 @@ fn actions(user: &User) -> Markup {
     }
 }
 
-fn link_page(Invitation { email, link, ttl_seconds, .. }: &Invitation) -> Markup {
-    let partial = if link.starts_with('/') {
-        " Put the dashboard's address in front of it; under HTTPS it gets one that everybody can reach."
-    } else {
-        ""
+fn link_page(headers: &HeaderMap, Invitation { email, link, ttl_seconds, .. }: &Invitation) -> Markup {
+    let (base, partial) = match headers.get(ORIGIN).and_then(|origin| origin.to_str().ok()) {
+        _ if !link.starts_with('/') => ("", ""),
+        Some(origin) => (origin, " Others may not reach this address; under HTTPS the dashboard gets a public one."),
+        None => ("", " Put the dashboard's address in front of it."),
     };
     let about = format!(
         "Send it now: it is not shown again. It works once, and expires in {} hours.{partial}",
         ttl_seconds / 3600
     );
-    Page::of(Section::People).secret(&format!("Link for {email}"), &about, link)
+    Page::of(Section::People).secret(&format!("Link for {email}"), &about, &format!("{base}{link}"))
 }
 
-async fn invite(form: Submitted) -> Answer<Markup> {
+async fn invite(form: Submitted, headers: HeaderMap) -> Answer<Markup> {
     let roles = Roles {
         admin: form.is_on("admin"),
         projects: form.optional("project")?.zip(form.optional("role")?).into_iter().collect(),
     };
+    if !roles.admin && roles.projects.is_empty() {
+        let why = "Without a project, this account has no role and sees no apps. Choose one, or give it a role later.";
+        form.confirm(notices(Tone::Warning, [why]))?;
+    }
     Ok(link_page(
+        &headers,
         &form
             .send(call::invite_user(&InviteUser { email: form.get("email")?, roles, link: Default::default() }))
             .await
@@ -87,8 +94,9 @@ async fn invite(form: Submitted) -> Answer<Markup> {
     ))
 }
 
-async fn reset(form: Submitted) -> Answer<Markup> {
+async fn reset(form: Submitted, headers: HeaderMap) -> Answer<Markup> {
     Ok(link_page(
+        &headers,
         &form
             .send(call::reset_user(
                 &form.get("item")?,
