@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use pontoon_api::observability::usage::UnkeptFiles;
 use pontoon_api::query::OutputQuery;
-use pontoon_api::states::{DeploymentState, ServoState};
+use pontoon_api::states::{DeploymentState, FindingCode, ServoState};
 use pontoon_api::{App, Changed, Deployment, LogLine, Servo, call};
 use pontoon_model::{AppName, DeploymentId, ProcessName, ReleaseNumber};
 
@@ -16,16 +16,42 @@ use crate::error::Interrupted;
 use crate::follow::{FollowError, Follower};
 use crate::progress::Progress;
 use crate::session::Session;
-use crate::{output, scale};
+use crate::{findings, output, scale};
 use pontoon_api::projects::ProjectChanged;
 
 /// Interval between two requests: short compared with the start of a container, long compared with a request.
 pub(crate) const POLL: Duration = Duration::from_millis(100);
+/// Between two questions whether a starting servo listens at the wrong address.
+const ADDRESS_POLL: Duration = Duration::from_secs(1);
 /// How long a new object may be unknown to a controller that lags behind.
 const APPEAR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Waits until a deployment is live; if it fails, the error has its reason.
 pub(crate) async fn deployment(
+    client: &Client,
+    app: &AppName,
+    id: DeploymentId,
+    progress: &Progress,
+) -> anyhow::Result<Deployment> {
+    tokio::select! {
+        ended = Box::pin(until_over(client, app, id, progress)) => ended,
+        never = Box::pin(name_wrong_address(client, app, progress)) => match never {},
+    }
+}
+
+/// The deployment goes on until its timeout, since the app may yet open the right port.
+async fn name_wrong_address(client: &Client, app: &AppName, progress: &Progress) -> std::convert::Infallible {
+    loop {
+        tokio::time::sleep(ADDRESS_POLL).await;
+        let found = client.send(call::show_findings(app)).await.unwrap_or_default().findings;
+        if let Some(finding) = found.iter().find(|finding| finding.code == FindingCode::WrongAddress) {
+            findings::describe(finding).lines().for_each(|line| progress.line(line));
+            return std::future::pending().await;
+        }
+    }
+}
+
+async fn until_over(
     client: &Client,
     app: &AppName,
     id: DeploymentId,
@@ -58,7 +84,8 @@ pub(crate) async fn deployment(
             DeploymentState::Done => return Ok(deployment),
             DeploymentState::Failed => {
                 let left = what_is_left(client, app).await.unwrap_or_default();
-                return Err(failure(&deployment, &left, progress));
+                let found = findings::paragraphs(app, &findings::soon(client, app).await);
+                return Err(anyhow!("{}{found}", failure(&deployment, &left, progress)));
             }
             _ => progress.now(&step(&deployment)),
         }
@@ -184,7 +211,7 @@ pub(crate) async fn warn_before_restart(client: &Client, apps: &[AppName]) {
     }
 }
 
-/// Prints that a release is live, and its URL.
+/// Prints that a release is live, its URL, and its findings.
 pub(crate) async fn live(
     session: &Session,
     app: &AppName,
@@ -195,9 +222,11 @@ pub(crate) async fn live(
         Format::Json => String::new(),
         Format::Table => live_summary(deployment.release, &session.client.send(call::show_app(app)).await?),
     };
+    let found = findings::soon(&session.client, app).await;
     drop(progress);
-    output::print(session.format, deployment, |_| summary)?;
+    output::print(session.format, &findings::added_to(deployment, &found), |_| summary)?;
     deployment.warnings.iter().for_each(|warning| output::note(&format!("warning: {warning}")));
+    findings::paragraphs(app, &found).lines().skip(1).for_each(output::note);
     Ok(())
 }
 
@@ -325,6 +354,7 @@ mod tests {
             members: None,
             released_at: None,
             newest: None,
+            failed_build: None,
             commit: None,
             name: "queue".parse().unwrap(),
             created_at: 0,

@@ -1,5 +1,7 @@
 """What people do with an app every day. dashboard.py runs it with and without JavaScript."""
 
+from pathlib import Path
+
 from playwright.sync_api import expect
 from visitor import MARKUP, Visitor
 
@@ -19,16 +21,20 @@ def every_day(visitor: Visitor, folder: str, name: str) -> None:
     visitor.check()
     visitor.send(f"Destroy {name}", {f"Type {name} to confirm": name})
     visitor.sees(f"Destroyed {name}", "There are no apps yet")
+    visitor.open(f"/apps/{name}")
+    visitor.sees("Open the trash")
 
 
 def create(visitor: Visitor, folder: str, name: str) -> None:
     again = {} if visitor.has_script else {"Folder": folder}
+    Path(folder, ".dockerignore").write_text("plans.md")
+    Path(folder, "plans.md").touch()
     visitor.press("link", "New app")
     visitor.press("link", "Folder or archive")
     visitor.send("Review", {"Name": MARKUP, "Folder": folder})
     visitor.is_refused("Name", MARKUP, "name")
     visitor.send("Review", {"Name": name} | again)
-    visitor.sees("Detected by", "exec perl server.pl")
+    visitor.sees("Detected by", "exec perl server.pl", "left out: plans.md")
     visitor.check()
     visitor.send("Create and deploy", {"GREETING": MARKUP} | again)
     visitor.until("It is live at")
@@ -39,12 +45,15 @@ def first_deploy_fails(visitor: Visitor, folder: str) -> None:
     visitor.page.get_by_text("More options").press("Enter")
     visitor.send("Review", {"Name": "late", "Folder": folder, "Variables": "GREETING=hello\nBROKEN=yes"})
     visitor.send("Create and deploy")
-    visitor.until("Retry the deploy")
-    visitor.press("link", "Change variables")
-    visitor.send("Review", {"Remove": "BROKEN"})
-    visitor.send("Apply the changes")
+    visitor.until("Save and retry")
+    visitor.send("Save and retry", {"Health check": "up"})
+    visitor.is_refused("Health check", "up", "must be a path")
     visitor.check()
-    visitor.send("Retry the deploy")
+    visitor.send("Save and retry", {"Remove variables": "BROKEN", "Health check": "/"})
+    visitor.until("It is live at")
+    visitor.open("/apps/late/settings")
+    visitor.sees("(stored setting)")
+    visitor.send("Save the settings", {"Health check": ""})
     visitor.until("It is live at")
 
 
@@ -56,9 +65,12 @@ def set_variables(visitor: Visitor, text: str) -> None:
 def domains(visitor: Visitor, name: str) -> None:
     visitor.press("link", "Domains")
     visitor.send("Add the domain", {"Domain": MARKUP})
-    visitor.is_refused("Domain", MARKUP, "is not a valid domain")
-    visitor.send("Add the domain", {"Domain": f"{name}.example.org"})
-    visitor.sees("Added the domain", f"{name}.example.org")
+    visitor.is_refused("Domain", MARKUP, "is more than one domain")
+    visitor.send("Add the domain", {"Domain": f"https://{name}.example.org/"})
+    visitor.sees("Added the domain", f"{name}.example.org A ")
+    visitor.check()
+    visitor.press("link", "Continue")
+    visitor.check()
     visitor.in_dialog(f"Remove {name}.example.org")
     visitor.sees("no domain of its own")
 

@@ -1,5 +1,7 @@
 //! Deploying from source in Docker: the examples, a change under load, scaling, one-offs, logs.
 
+mod launch;
+
 use std::time::Duration;
 
 use anyhow::{Result, ensure};

@@ -86,6 +86,7 @@ mod tests {
             members: None,
             released_at: None,
             newest: None,
+            failed_build: None,
             commit: None,
             name: name.parse().unwrap(),
             created_at: 0,

@@ -65,6 +65,15 @@ fn it_needs_no_cluster_and_no_login() {
 }
 
 #[test]
+fn an_archive_has_the_plan_of_its_folder() {
+    let folder = python_app();
+    let mut tar = std::process::Command::new("tar");
+    assert!(tar.args(["-cf", "a.tar", "app.py", "requirements.txt"]).current_dir(&folder).status().unwrap().success());
+    let output = pontoon(folder.path(), &[AS_JSON, &["a.tar", "--set", "release=migrate"]].concat(), None);
+    assert_eq!(detected(&output), "python-3.13: release web");
+}
+
+#[test]
 fn a_source_that_a_controller_would_refuse_fails() {
     let folder = python_app();
     fs::write(folder.path().join(".python-version"), "2.7\n").unwrap();
@@ -97,11 +106,18 @@ fn an_existing_app_keeps_its_version_and_its_lack_of_web_and_nothing_is_uploaded
         let controller = Controller::start(BTreeMap::from([
             ("GET /v1/apps/guestbook", vec![(200, shown)]),
             ("GET /v1/apps/guestbook/releases", vec![(200, releases)]),
+            (
+                "GET /v1/apps/guestbook/settings",
+                vec![(404, json!({"error": {"code": "not_found", "message": "no"}}).to_string())],
+            ),
         ]));
         let output = controller.pontoon(python_app().path(), AS_JSON);
         assert_eq!(detected(&output), expected);
         assert_eq!(text(&output.stderr), "");
-        assert_eq!(controller.requests(), ["GET /v1/apps/guestbook", "GET /v1/apps/guestbook/releases"]);
+        assert_eq!(
+            controller.requests(),
+            ["", "/releases", "/settings"].map(|path| format!("GET /v1/apps/guestbook{path}"))
+        );
     }
 }
 

@@ -183,3 +183,9 @@ pub const STEP_RESULTS: u32 = 7;
 /// From this level on new apps get their framework's defaults, runtimes have any version, and releases record what they
 /// were built with (decisions 0063 and 0064).
 pub const BUILD_PLANS: u32 = 7;
+
+/// From this level on apps have stored settings, and every failed deploy can be retried (decision 0067).
+pub const STORED_SETTINGS: u32 = 7;
+
+/// From this level on findings can be dismissed, and files outside volumes are set aside (decision 0066).
+pub const FINDINGS: u32 = 7;

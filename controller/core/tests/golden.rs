@@ -493,6 +493,7 @@ pub(crate) fn commands() -> Vec<Command> {
         KeepOlderVolumes { app: name("db") }.into(),
         NoteLosses { losses: [(name("db"), [(2, Some(Loss::Files))].into())].into() }.into(),
         ProtectApp { app: name("db"), is_protected: true }.into(),
+        DismissFinding { app: name("web"), id: "page_fails".into(), is_dismissed: true }.into(),
         Undelete::new(DeletionId(1)).into(),
         Purge {
             deletion: DeletionId(1),
@@ -510,7 +511,31 @@ pub(crate) fn commands() -> Vec<Command> {
         SetCloudflare { name: "example.org".into(), token: Some("token".into()) }.into(),
         DeployImage { app: name("shop"), build: BuildId(4) }.into(),
         SetImageUpdates { app: name("shop"), is_automatic: true }.into(),
+        store_settings().into(),
     ]
+}
+
+fn store_settings() -> StoreSettings {
+    let source = crate::data_folders::blob();
+    let settings = Box::new(ReleaseSettings {
+        source: Some(source),
+        effective: [(
+            SettingKey::Volume("data".into()),
+            Setting { value: "/data".into(), origin: SettingOrigin::Stored },
+        )]
+        .into(),
+        purpose: Some(BuildPurpose::Side { share: 10, count: Some(1) }),
+        awaited_env: ["DATABASE_URL".into()].into(),
+        ..ReleaseSettings::default()
+    });
+    let (language, (processes, health)) = (Language::Python, Default::default());
+    let deploy = BuildSource { app: name("shop"), source, language, processes, health, settings, beside: None };
+    StoreSettings {
+        app: name("shop"),
+        previous: SettingKey::FIXED.map(|key| (key, "1".into())).into(),
+        settings: [(SettingKey::Volume("data".into()), "/data".into())].into(),
+        deploy: Some(deploy.into()),
+    }
 }
 
 fn measured() -> Measured {
@@ -542,10 +567,12 @@ fn rows_with_ids(text: &mut Samples, deletion: Deletion) {
     let app = App {
         id: AppId(4),
         permits,
+        dismissed: ["page_fails".into()].into(),
         managed_env: [("KEY".into(), ReleaseNumber(2))].into(),
         ..App::new(name("web"), at)
     };
     row(text, "App with ids", &app);
+    row(text, "App with settings", &App { settings: store_settings().settings, ..App::new(name("web"), at) });
     row(text, "AddDomain.near", &AddDomain { near: [id].into(), ..AddDomain::new(name("web"), domain()) });
     let (project, (services, variables, local_variables, copies, template)) = (name("team"), Default::default());
     let near = [id].into();

@@ -29,6 +29,7 @@ mod rescue;
 mod scenarios;
 mod sealing;
 mod sleeping;
+mod stored_settings;
 mod teams;
 mod trash;
 mod trust;

@@ -21,6 +21,7 @@ parameters! {
     DeployProjectQuery DestroyProjectQuery ImportQuery OperationsQuery RemoveUserQuery SnapshotQuery TemplateQuery UpgradeQuery
     AppQuery AuditQuery BackupQuery BalanceQuery ConsistencyQuery DomainQuery EventQuery GitServiceQuery HistoryQuery ListQuery
     LogFilter LogQuery OutputQuery ProgramQuery PullQuery RemoveControllerQuery RoutesQuery TailQuery UploadQuery
+    InspectQuery
 }
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
@@ -128,6 +129,23 @@ pub struct RemoveControllerQuery {
 pub struct UploadQuery {
     /// Only inspect the source: the app need not exist, and nothing is stored.
     pub dry_run: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct InspectQuery {
+    /// The start command that the app will have as a stored setting.
+    pub start: Option<String>,
+    /// The same for its build command.
+    pub build: Option<String>,
+}
+
+impl InspectQuery {
+    pub fn settings(&self) -> pontoon_model::StoredSettings {
+        use pontoon_model::SettingKey::{Build, Start};
+        let both = [(Start, &self.start), (Build, &self.build)];
+        both.into_iter().filter_map(|(key, value)| Some((key, value.clone()?))).collect()
+    }
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

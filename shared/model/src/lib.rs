@@ -35,6 +35,7 @@ pub use apps::release::{HealthCheck, Language, Process, Release, ReleaseReason, 
 pub use apps::servo::{Desired, Exit, Servo, ServoReport, ServoStatus, WaitsFor};
 pub use apps::settings::{CanaryPlan, OtherArchitecture, PlacementRules, PreviewPlan, Priority, ReleaseSettings};
 pub use apps::side_release::{SideRelease, SideReleaseOrigin, SideReleasesRow};
+pub use apps::stored_settings::{Setting, SettingKey, SettingOrigin, StoredSettings, check_stored_settings};
 pub use apps::undo::{Previous, Undo, UndoRow};
 pub use base::architecture::Architecture;
 pub use base::collect::CollectMap;
@@ -48,7 +49,9 @@ pub use base::names::{
 };
 pub use base::time::Timestamp;
 pub use base::units::{CpuMillis, MemoryBytes};
-pub use builds::build::{Build, BuildFacts, BuildOutcome, BuildState, ImageFacts, ImageTag, ScriptReport};
+pub use builds::build::{
+    Build, BuildFacts, BuildOutcome, BuildPurpose, BuildState, ImageFacts, ImageTag, ScriptReport,
+};
 pub use builds::commit::Commit;
 pub use builds::git;
 pub use builds::runtime::Runtime;

@@ -6,6 +6,7 @@ use pontoon_api::builds::runtimes::{self, Chosen, Known};
 use pontoon_api::manifest::{Manifest, check_packages};
 use pontoon_model::{
     AppName, DatabaseVariables, HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime,
+    Setting, SettingKey, SettingOrigin, StoredSettings,
 };
 
 use super::evidence::Evidence;
@@ -15,7 +16,7 @@ use super::plan::{self, Plan};
 use super::platforms::{self, Import};
 use super::schedule::Schedule;
 use super::{
-    Note, SourceError, database, java, locks, node, own_image, pitfalls, procfile, ruby, steps, versions, web,
+    Note, SourceError, database, java, locks, node, own_image, pitfalls, procfile, ruby, steps, stored, versions, web,
 };
 
 /// What was detected in a source.
@@ -43,6 +44,8 @@ pub struct Detected {
     /// The files that decided it, e.g. `requirements.txt, Procfile`.
     pub because: String,
     pub plan: Plan,
+    /// As [`ReleaseSettings::effective`].
+    pub effective: BTreeMap<SettingKey, Setting>,
 }
 
 /// What detection needs to know about the app's earlier releases.
@@ -56,6 +59,7 @@ pub struct History {
     pub ignores_platform_files: bool,
     /// For the commands in notes.
     pub app: Option<AppName>,
+    pub stored: StoredSettings,
     /// The names of those that it has.
     pub variables: BTreeSet<String>,
     /// The commands of the cron jobs that were set for it outside of its source.
@@ -72,8 +76,12 @@ pub struct History {
     pub now: Option<u64>,
 }
 
-/// Detects runtime and commands. pontoon.toml, or the file of another platform, takes precedence over the Procfile, and that over other files.
+/// Detects runtime and commands. The precedence is that of [`SettingOrigin`].
 pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceError> {
+    if files.only_folder().is_some() && history.stored.contains_key(&SettingKey::Start) {
+        // With a start command anything is an app, so the folder around one would never be left out.
+        detect(files, &History { stored: StoredSettings::new(), ..history.clone() })?;
+    }
     let own = files.text("pontoon.toml").map(Manifest::parse).transpose().map_err(SourceError::Bad)?;
     let has_settings = own.as_ref().is_some_and(|own| !own.has_only_name());
     let own = own.unwrap_or_default();
@@ -114,14 +122,25 @@ fn with_manifest(
 ) -> Result<Detected, SourceError> {
     let last = history.runtime.as_ref();
     let procfile = files.procfile().map(procfile::parse).transpose()?.unwrap_or_default();
+    let origin = if imported.is_some() { SettingOrigin::PlatformFile } else { SettingOrigin::Manifest };
+    let mut effective = stored::merge(files, &history.stored, (&mut manifest, origin), &mut notes)?;
+    stored::add_commands(&mut effective, &manifest, &procfile, SettingOrigin::Procfile);
     let (rules, language_from) = languages::detect(files, &manifest, &procfile, last)?;
     let (version, wanted) = version(files, history, &manifest, rules, &mut notes)?;
     let builder = builder(files, &manifest, &version)?;
+    if builder.is_image() && stored::is_stored(&effective, &SettingKey::Build) {
+        return Err(SourceError::Bad(
+            "the setting build cannot run in an image; add the command to the Dockerfile with RUN. If the setting is \
+             stored already, `pontoon settings unset build --stage` removes it"
+                .into(),
+        ));
+    }
     if builder.name() == "dockerfile" {
         notes.extend(own_image::check_entrypoint(files, &manifest, &procfile, last.is_none())?);
     }
     let Processes { mut commands, because: commands_from, is_site, mut build } =
         processes(files, history, &manifest, (rules, &language_from), procfile)?;
+    stored::add_commands(&mut effective, &manifest, &commands, SettingOrigin::Detected);
     let default_build = build.iter().find(|(name, _)| *name == "PONTOON_BUILD").map(|(_, command)| command.as_str());
     let app = plan::App {
         files,
@@ -146,9 +165,9 @@ fn with_manifest(
     for (name, job) in &settings.jobs {
         Schedule::of(job).map_err(|why| SourceError::Bad(format!("pontoon.toml: [cron.{name}] {why}")))?;
     }
-    if settings.container.port.is_some() && !builder.is_image() {
+    if settings.container.port.is_some() && !builder.is_image() && history.is_below_level_7 {
         return Err(SourceError::Bad(
-            "[container] port is only for custom images; remove it, and listen on $PORT".into(),
+            "[container] port is only for custom images below feature level 7; remove it, and listen on $PORT".into(),
         ));
     }
     let steps = steps::of(files, &manifest, rules.language, !history.ignores_platform_files)?;
@@ -161,7 +180,6 @@ fn with_manifest(
         manifest: &manifest,
         history,
         language: if is_site { "static" } else { rules.language },
-        commands: &commands,
     }));
     notes.sort();
 
@@ -178,6 +196,10 @@ fn with_manifest(
     let mut because = vec![language_from];
     because.extend(wanted.filter(|_| manifest.build.runtime.is_none()).map(|wanted| wanted.from.into()));
     because.extend(commands_from);
+    if stored::is_stored(&effective, &SettingKey::Start) {
+        because.retain(|evidence| *evidence != Evidence::Setting("[processes]"));
+        because.push("the setting start".into());
+    }
     let folder = match builder.name() {
         "dockerfile" => own_image::working_folder(files, &manifest),
         _ => Some("/app".to_owned()),
@@ -201,6 +223,7 @@ fn with_manifest(
         notes,
         manifest,
         plan,
+        effective,
     })
 }
 
@@ -258,9 +281,11 @@ fn processes(
     let from = if manifest.processes.is_empty() { "Procfile".into() } else { Evidence::Setting("[processes]") };
     commands.extend(manifest.processes.clone());
     let (mut because, mut is_site, mut build) = (vec![from], false, Vec::new());
+    let is_image = Runtime::new(rules.language, &[]).is_image();
     // An image has a command of its own, which others may replace.
-    if commands.is_empty() || Runtime::new(rules.language, &[]).is_image() {
-        let web = (rules.web)(files, manifest)?;
+    if commands.is_empty() || is_image {
+        let web = (rules.web)(files, manifest)
+            .map_err(|error| if is_image { error } else { stored::offer_start(error, history) })?;
         commands.entry(manifest.build.process.clone().unwrap_or_else(ProcessName::web)).or_insert(web.command);
         (because, is_site, build) = (vec![web.because], web.is_site, web.build);
     } else if let Some(web) = web::to_add(rules, files, manifest, &commands, history) {
@@ -320,6 +345,9 @@ impl Detected {
     /// The plan, for people.
     pub fn plan_lines(&self) -> Vec<String> {
         let mut lines = self.plan.lines();
+        if self.effective.values().any(|setting| setting.origin == SettingOrigin::Stored) {
+            lines.extend(self.effective.iter().map(|(key, setting)| format!("setting {key}: {setting}")));
+        }
         if self.plan.defaults.is_some() {
             let names = Vec::from_iter(self.database_variables.iter().map(DatabaseVariables::names));
             lines.push(format!("an attached database is in: DATABASE_URL, {}", names.join(", ")));

@@ -14,7 +14,7 @@ use crate::client::{Client, released};
 use crate::error::Usage;
 use crate::output::{self, age, or_none, pairs, table};
 use crate::session::{Session, app_of};
-use crate::{confirm, labels, scale};
+use crate::{confirm, findings, labels, scale};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -120,7 +120,12 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             }
         }
         Verb::List => output::print(session.format, &client.send(call::list_apps()).await?, |apps| list(apps))?,
-        Verb::Show(which) => output::print(session.format, &client.send(call::show_app(&which.name()?)).await?, show)?,
+        Verb::Show(which) => {
+            let app = client.send(call::show_app(&which.name()?)).await?;
+            let found = findings::soon(client, &app.name).await;
+            let text = format!("{}\n{}", show(&app), findings::paragraphs(&app.name, &found));
+            output::print(session.format, &findings::added_to(&app, &found), |_| text.trim_end().to_owned())?;
+        }
         Verb::Limit(args) => {
             let (name, wanted) = (args.which.name()?, AppLimits { servos: args.servos, memory: args.memory });
             if args.none || wanted != AppLimits::default() {
@@ -265,6 +270,7 @@ mod tests {
             members: None,
             released_at: None,
             newest: None,
+            failed_build: None,
             commit: None,
         }
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use pontoon_api::{ChangeEnv, call};
+use pontoon_api::{App, ChangeEnv, call};
 use pontoon_model::CollectMap;
 use pontoon_source::dotenv;
 
@@ -190,7 +190,18 @@ pub(crate) async fn change_env(
         None if !changes(&before, &change) => "nothing changed".to_owned(),
         None => "changed; it takes effect with the next release".to_owned(),
     };
-    wait::change(session, &app, changed, &args.wait, &done).await
+    // A deployment that is followed has this warning itself.
+    let is_followed = changed.deployment.is_some() && !args.wait.no_wait;
+    wait::change(session, &app, changed, &args.wait, &done).await?;
+    if !is_followed
+        && let Ok(App { failed_build: Some(failed), live, .. }) = session.client.send(call::show_app(&app)).await
+    {
+        output::note(&match live {
+            Some(_) => format!("warning: {}", App::old_code_warning(&app, failed)),
+            None => format!("nothing is live yet; retry the failed deploy with `pontoon deploy --retry --app {app}`"),
+        });
+    }
+    Ok(())
 }
 
 /// Whether `change` would change `env`.

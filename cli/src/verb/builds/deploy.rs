@@ -15,12 +15,12 @@ use pontoon_api::states::BuildState;
 use pontoon_api::{
     App, AppScale, Build, CreateApp, DownloadSource, ErrorCode, PreviewSettings, Source, StartBuild, call,
 };
-use pontoon_model::{AppName, DeploymentId, ProcessName, check_version_name};
+use pontoon_model::{AppName, DeploymentId, ProcessName, SettingKey, check_version_name};
 use pontoon_source::packed::secret_warning;
 
 use super::canary::{self, CanaryShare};
 use super::staged::Staged;
-use super::{releases, secrets, which_app};
+use super::{launch, releases, retry, secrets, settings, which_app};
 use crate::args::{AppArg, Format};
 use crate::client::{Client, OnSent};
 use crate::error::{Interrupted, Usage};
@@ -45,6 +45,19 @@ pub struct DeployArgs {
     pub path: PathBuf,
     #[command(flatten)]
     pub app: AppArg,
+    /// For a new app: carry out its plan without asking, which may create the app, databases and secrets
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Leave the databases out of a new app's plan
+    #[arg(long)]
+    pub no_database: bool,
+    /// Store a setting first, as in `pontoon settings set`; can be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = settings::parse_pair, conflicts_with = "beside")]
+    pub set: Vec<(SettingKey, String)>,
+    /// Retry the latest deploy, which has failed, with the present variables and settings and without an upload
+    #[arg(long, conflicts_with_all = ["path", "file", "manifest", "archive_url", "image", "beside", "version"])]
+    #[arg(conflicts_with_all = ["pull", "dry_run", "set", "no_database", "env", "with", "servos"])]
+    pub retry: bool,
     /// Deploy this compose file without its override file; later ones are merged into the first, as in Docker Compose
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["path", "archive_url"])]
     pub file: Vec<PathBuf>,
@@ -109,6 +122,10 @@ impl DeployArgs {
         Self {
             path,
             app: AppArg::default(),
+            yes: false,
+            no_database: false,
+            set: Vec::new(),
+            retry: false,
             file: Vec::new(),
             manifest: None,
             archive_url: None,
@@ -140,9 +157,14 @@ impl DeployArgs {
     }
 
     /// Whether the source comes in an archive, into which only the controllers look.
-    fn is_archive(&self) -> bool {
+    pub(super) fn is_archive(&self) -> bool {
         let is_file = self.path.is_file() && self.image.is_none();
         self.packed.is_some() || self.archive_url.is_some() || is_file
+    }
+
+    /// Whether a new app gets a plan. Scripts get none, unless they ask for it.
+    pub(super) fn shows_plan(&self) -> bool {
+        self.yes || (!self.take_folder_name && self.packed.is_none() && which_app::can_ask())
     }
 
     /// The settings of the side release, with `--preview` or `--canary`.
@@ -174,6 +196,31 @@ enum Origin {
     /// An archive and its size.
     File(PathBuf, u64),
     Url(String),
+}
+
+impl Origin {
+    async fn of(args: &mut DeployArgs) -> anyhow::Result<Self> {
+        let progress = Progress::start();
+        let packed = match (args.packed.take(), args.archive_url.take()) {
+            (Some(packed), _) => packed,
+            (None, Some(url)) => return Ok(Self::Url(url)),
+            (None, None) if args.is_archive() => return Ok(Self::File(args.path.clone(), length_of(&args.path)?)),
+            (None, None) => {
+                progress.now(if args.image.is_some() { "packing the image" } else { "packing the source" });
+                pack_on_thread(args).await?
+            }
+        };
+        report(&packed, args.verbose, &progress);
+        Ok(Self::Packed(packed))
+    }
+
+    fn file(&self) -> Option<&Path> {
+        match self {
+            Self::Packed(packed) => Some(packed.file.path()),
+            Self::File(path, _) => Some(path),
+            Self::Url(_) => None,
+        }
+    }
 }
 
 /// Deploys, prints the URL, and returns the app's name.
@@ -212,7 +259,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     let chosen = which_app::choose(client, &args, &manifest).await?;
     let app = chosen.name.clone();
     let secrets = secrets::read(&manifest.secrets, &args.path).await?;
-    let progress = Arc::new(Progress::start());
+    let (stored, shows_plan) = (settings::collect(&args.set)?, args.shows_plan());
 
     let mut before = match client.send(call::show_app(&app)).await {
         Err(error) if error.is_not_found() => None,
@@ -224,24 +271,28 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     if before.is_none() && !chosen.may_create {
         bail!("there is no app {app}: check the name, or create it with `pontoon app create {app}`");
     }
-    let origin = match (args.packed.take(), args.archive_url.take()) {
-        (Some(packed), _) => Origin::Packed(packed),
-        (None, Some(url)) => Origin::Url(url),
-        (None, None) if is_archive => Origin::File(args.path.clone(), length_of(&args.path)?),
-        (None, None) => {
-            progress.now(if args.image.is_some() { "packing the image" } else { "packing the source" });
-            Origin::Packed(pack_on_thread(&args).await?)
-        }
+    let origin = Origin::of(&mut args).await?;
+    let plan = match origin.file() {
+        Some(archive) if shows_plan => launch::agree(client, &args, (&app, before.as_ref()), archive).await?,
+        _ => None,
     };
-    if let Origin::Packed(packed) = &origin {
-        report(packed, args.verbose, &progress);
-    }
     if before.is_none() {
-        before = create_app(client, &app, &progress).await?;
+        before = create_app(client, &app, &Progress::start()).await?;
+    }
+    if let Some(plan) = &plan {
+        *on_interrupt.borrow_mut() = launch::how_to_continue(&app);
+        which_app::remember(&chosen, output::note)?;
+        launch::set_up(client, &app, plan).await.with_context(|| launch::how_to_continue(&app))?;
     }
 
-    let source = match send(client, &app, &origin, &progress).await {
+    let progress = Arc::new(Progress::start());
+    let sending = async {
+        settings::stage(client, &app, stored).await?;
+        send(client, &app, &origin, &progress).await
+    };
+    let source = match sending.await {
         Ok(source) => source,
+        Err(error) if plan.is_some() => return Err(error.context(launch::how_to_continue(&app))),
         Err(error) => return Err(undo(client, &app, before.is_none(), error, &progress).await),
     };
     progress.line(&describe(&source, &origin, args.image.as_deref()));
@@ -251,7 +302,9 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         packed.docker_note(&source.runtime).iter().for_each(|note| progress.line(&output::escaped(note)));
     }
     drop(origin);
-    which_app::remember(&chosen, |line| progress.line(line))?;
+    if plan.is_none() {
+        which_app::remember(&chosen, |line| progress.line(line))?;
+    }
     let mut staged = Staged::new(client, &app);
     secrets::stage(client, &app, &mut staged, secrets, &progress).await?;
 
@@ -270,7 +323,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         let deployment = follow_build(client, &app, build, &progress).await?;
         wait::deployment(client, &app, deployment, &progress).await
     };
-    let deployment = staged.undo_if_failed(rolling_out.await).await?;
+    let deployment = retry::offer(client, &app, staged.undo_if_failed(rolling_out.await).await).await?;
     if deployment.wanted > 0 {
         progress.step(&format!("{0} of {0} {1} ready", deployment.wanted, wait::servos(deployment.wanted)));
     }
@@ -318,7 +371,7 @@ fn report(packed: &Packed, verbose: bool, progress: &Progress) {
 }
 
 /// The length of an archive, which the controllers must accept.
-fn length_of(archive: &Path) -> anyhow::Result<u64> {
+pub(super) fn length_of(archive: &Path) -> anyhow::Result<u64> {
     let length = fs::metadata(archive).with_context(|| format!("cannot read {}", archive.display()))?.len();
     if length > MAX_PACKED.0 {
         bail!("{} is {}, but the size limit of a source is {MAX_PACKED}", archive.display(), size(length));

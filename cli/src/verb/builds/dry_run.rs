@@ -2,18 +2,21 @@
 //! cluster.
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use pontoon_api::builds::proposal::Proposal;
 use pontoon_api::builds::runtimes;
 use pontoon_api::manifest::{Variable, initial_scale};
 use pontoon_api::{Release, call};
 use pontoon_model::{AppName, Language, ProcessName, Runtime, Scale};
-use pontoon_source::{Detected, History};
+use pontoon_source::{Detected, History, Prepared, proposal};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::deploy::{DeployArgs, manifest_of, note_compose_file, pack_on_thread, processes};
+use super::deploy::{DeployArgs, length_of, manifest_of, note_compose_file, pack_on_thread, processes};
 use super::{releases, which_app};
 use crate::args::{Format, GlobalArgs};
 use crate::client::{Client, ClientError};
@@ -29,24 +32,64 @@ use crate::{output, wait};
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn run(global: &GlobalArgs, args: &DeployArgs) -> anyhow::Result<()> {
-    let manifest = manifest_of(args)?;
+    if args.is_archive() && args.manifest.is_some() {
+        return Err(Usage("--manifest is for a folder; an archive needs its pontoon.toml at the top".into()).into());
+    }
+    let manifest = if args.is_archive() { Default::default() } else { manifest_of(args)? };
     note_compose_file(&args.path);
     let app = args.app.app.clone().or(manifest.name).or_else(|| which_app::name_from_folder(&args.path)).context(
         "the name of this folder is not a valid app name: use --app NAME, or write name = \"...\" to pontoon.toml",
     )?;
-    let history =
+    let mut history =
         History { app: Some(app.clone()), now: Some(pontoon_kit::clock::unix_millis()), ..history(global, &app)? };
+    history.stored.extend(super::settings::collect(&args.set)?);
     let inspecting = async {
-        let packed = pack_on_thread(args).await?;
-        let archive = packed.file.path().to_owned();
-        let prepared = pontoon_kit::spawn_blocking(move || pontoon_source::prepare(&archive, &history)).await;
-        let detected = prepared.context("inspecting the source failed unexpectedly")??.detected;
+        let (upload, Prepared { inspection, detected, .. }) = inspect(args, history.clone()).await?;
         if let Some(unknown) = detected.manifest.autoscale.keys().find(|name| !detected.processes.contains_key(name)) {
             anyhow::bail!("pontoon.toml: [autoscale] names the process type {unknown}, which has no command");
         }
-        print(global.output, &packed, detected)
+        let proposal = history.runtime.is_none().then(|| proposal::of(&inspection, &detected, &history));
+        print(global.output, &upload, detected, proposal.as_ref())
     };
     block_on(wait::unless_interrupted(inspecting, "nothing was deployed"))
+}
+
+/// What a deploy would send.
+struct Upload {
+    files: Vec<PathBuf>,
+    ignored: Vec<PathBuf>,
+    size: u64,
+    warnings: Vec<String>,
+    docker_note: Option<String>,
+}
+
+async fn inspect(args: &DeployArgs, history: History) -> anyhow::Result<(Upload, Prepared)> {
+    if args.is_archive() {
+        let (size, prepared) = (length_of(&args.path)?, prepare(&args.path, history).await?);
+        let found = &prepared.inspection;
+        let files = found.paths().filter(|path| found.has_file(path)).map(PathBuf::from).collect();
+        return Ok((Upload { files, ignored: Vec::new(), size, warnings: Vec::new(), docker_note: None }, prepared));
+    }
+    let packed = pack_on_thread(args).await?;
+    let prepared = prepare(packed.file.path(), history).await?;
+    let docker_note = packed.docker_note(&prepared.detected.label());
+    let Packed { files, ignored, size, warnings, .. } = packed;
+    Ok((Upload { files, ignored, size, warnings, docker_note }, prepared))
+}
+
+/// Detects an archive as a controller would.
+pub(super) async fn prepare(archive: &Path, history: History) -> anyhow::Result<Prepared> {
+    let archive = archive.canonicalize().with_context(|| format!("cannot read {}", archive.display()))?;
+    let preparing = pontoon_kit::spawn_blocking(move || {
+        // A converted archive is written beside the original, whose folder may be read-only.
+        let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
+        let copy = folder.path().join("source");
+        if fs::hard_link(&archive, &copy).is_err() {
+            fs::copy(&archive, &copy).with_context(|| format!("cannot copy {}", archive.display()))?;
+        }
+        Ok(pontoon_source::prepare(&copy, &history)?)
+    });
+    preparing.await.context("inspecting the source failed unexpectedly")?
 }
 
 /// What only the cluster knows. Without its answer the app counts as new, and a note says so.
@@ -77,7 +120,13 @@ async fn ask(client: &Client, app: &AppName) -> Result<History, ClientError> {
         shown => shown?,
     };
     let releases = client.send(call::list_releases(app)).await?;
+    let stored = match client.send(call::show_settings(app)).await {
+        // Released controllers have none, and viewers may not read commands.
+        Err(error) if error.code().is_some() => Default::default(),
+        settings => settings?.stored,
+    };
     Ok(History {
+        stored,
         runtime: releases.iter().max_by_key(|release| release.number).map(runtime_of),
         // With a live release, the scale has exactly its process types.
         live_has_web: shown.live.map(|_| shown.scale.contains_key(&ProcessName::web())),
@@ -146,10 +195,10 @@ impl Needs {
     }
 }
 
-fn print(format: Format, packed: &Packed, detected: Detected) -> anyhow::Result<()> {
+fn print(format: Format, packed: &Upload, detected: Detected, proposal: Option<&Proposal>) -> anyhow::Result<()> {
     let (runtime, because) = (detected.label(), detected.because.clone());
     let notes = packed.warnings.iter().cloned().chain(detected.notes.iter().map(ToString::to_string));
-    let notes: Vec<_> = notes.chain(packed.docker_note(&runtime)).collect();
+    let notes: Vec<_> = notes.chain(packed.docker_note.clone()).collect();
     // What the source cannot tell, and what most often goes wrong.
     let mut rules = Vec::new();
     if detected.language != Language::Static {
@@ -165,12 +214,17 @@ fn print(format: Format, packed: &Packed, detected: Detected) -> anyhow::Result<
         "runtime": runtime, "because": because, "processes": commands, "build": build, "notes": notes,
         "servos": needs.servos, "databases": needs.databases, "required_variables": needs.variables, "volumes": needs.volumes,
         "files": packed.files, "ignored": packed.ignored, "size": packed.size, "plan": plan,
+        "settings": detected.effective, "proposal": proposal,
     });
     Ok(output::print(format, &value, |_| {
         let mut lines = vec![format!("{runtime}, detected by {because}")];
         lines.extend(build.iter().map(|command| format!("built with: {command}")));
         lines.extend(processes(&commands).chain(needs.lines()));
         lines.extend(plan.iter().map(|line| output::escaped(line).to_string()));
+        let proposed = proposal.iter().flat_map(|proposal| &proposal.databases);
+        for one in proposed.filter(|one| !needs.databases.contains_key(&one.variable)) {
+            lines.push(format!("proposed for a new app: {} as {} ({})", one.kind, one.variable, one.because));
+        }
         lines.extend(rules.iter().map(|rule| (*rule).to_owned()).chain(notes.iter().cloned()));
         lines.push(format!("\n{} files to upload ({}):", packed.files.len(), size(packed.size)));
         lines.extend(packed.files.iter().map(|path| format!("  {}", path.display())));

@@ -11,11 +11,14 @@ mod dry_run;
 mod git;
 mod images;
 mod import;
+mod launch;
 mod project;
 mod registry;
 mod releases;
+mod retry;
 mod rollback;
 mod secrets;
+mod settings;
 mod staged;
 mod template;
 mod which_app;
@@ -29,6 +32,9 @@ use crate::session::Session;
 pub enum Command {
     /// Build an app from a directory and deploy it
     Deploy(Box<deploy::DeployArgs>),
+    /// Show or change an app's commands, port, health check and volumes
+    #[command(subcommand)]
+    Settings(settings::Verb),
     /// Write a pontoon.toml from app.json, fly.toml, render.yaml, railway.json or nixpacks.toml
     Import(import::ImportArgs),
     /// Deploy from a repository or with `git push`, and preview pull requests
@@ -78,12 +84,14 @@ pub enum Command {
 /// Returns the exit code.
 pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
     match command {
+        Command::Deploy(args) if args.retry => Session::run(global, async |session| retry::run(session, &args).await),
         Command::Deploy(mut args) => match (args.take_compose_file(), args.dry_run) {
             (true, true) => compose::dry_run(global.output, *args),
             (true, false) => Session::run(global, async |session| compose::run(session, *args).await),
             (false, true) => dry_run::run(global, &args),
             (false, false) => Session::run(global, async |session| deploy::run(session, *args).await.map(drop)),
         },
+        Command::Settings(verb) => Session::run(global, async |session| settings::run(session, verb).await),
         Command::Import(args) => import::run(global.output, &args),
         Command::Git(verb) => Session::run(global, async |session| git::run(session, verb).await),
         Command::Project(verb) => Session::run(global, async |session| project::run(session, verb).await),

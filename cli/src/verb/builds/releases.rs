@@ -83,6 +83,7 @@ mod tests {
             bundle_size: 3_400_000,
             commit: pontoon_model::Commit::new(&"ab".repeat(20), "Tea", "Add green tea").ok().filter(|_| live),
             reads_platform_files: true,
+            rollback_changes: Vec::new(),
             has_framework_defaults: true,
             toolchains: Vec::new(),
             user: None,

@@ -34,7 +34,7 @@ impl Chosen {
 /// The app given with `--app`, or named in `pontoon.toml`. Without either, offers to use an app named after the folder.
 pub(super) async fn choose(client: &Client, args: &DeployArgs, manifest: &Manifest) -> anyhow::Result<Chosen> {
     if let Some(name) = &args.app.app {
-        return from_argument(client, name).await;
+        return from_argument(client, name, args, manifest).await;
     }
     if let Some(name) = &manifest.name {
         return Ok(Chosen::new(name.clone(), true));
@@ -44,7 +44,7 @@ pub(super) async fn choose(client: &Client, args: &DeployArgs, manifest: &Manife
     if args.take_folder_name {
         return Ok(Chosen::new(name, true));
     }
-    if !can_ask() {
+    if !args.shows_plan() {
         if let Some(compose) = crate::compose::find_in(&args.path) {
             let both = format!(
                 "run `pontoon deploy {}`, or give --app NAME to deploy the folder as one app",
@@ -59,21 +59,36 @@ pub(super) async fn choose(client: &Client, args: &DeployArgs, manifest: &Manife
         Err(error) if error.is_not_found() => false,
         Err(error) => return Err(error.into()),
     };
-    let question = match exists {
-        true => format!("The app {name} already exists. Deploy this folder to it?"),
-        false => format!("Create the app {name} from this folder?"),
-    };
+    if exists && args.yes {
+        return Err(Usage(format!(
+            "the app {name} exists already; give --app {name} to replace its code, or another name"
+        ))
+        .into());
+    }
     // Pressing Enter must not replace an app that may be somebody else's.
-    if !confirm(&question, !exists)? {
+    if exists && !confirm(&format!("The app {name} already exists. Deploy this folder to it?"), false)? {
         return Err(unnamed(&file, "..."));
     }
     Ok(Chosen { remember: Some(file), ..Chosen::new(name, true) })
 }
 
-async fn from_argument(client: &Client, name: &AppName) -> anyhow::Result<Chosen> {
-    let is_missing = can_ask() && client.send(call::show_app(name)).await.is_err_and(|error| error.is_not_found());
-    let may_create = is_missing && confirm(&format!("There is no app {name}. Create it?"), false)?;
-    Ok(Chosen::new(name.clone(), may_create))
+async fn from_argument(
+    client: &Client,
+    name: &AppName,
+    args: &DeployArgs,
+    manifest: &Manifest,
+) -> anyhow::Result<Chosen> {
+    let is_missing =
+        args.shows_plan() && client.send(call::show_app(name)).await.is_err_and(|error| error.is_not_found());
+    // Only a controller sees what a URL has, so there is no plan to agree to.
+    let needs_question = args.archive_url.is_some() && !args.yes;
+    let may_create = is_missing && (!needs_question || confirm(&format!("There is no app {name}. Create it?"), false)?);
+    let is_unnamed_folder = manifest.name.is_none() && !args.is_archive() && args.image.is_none();
+    Ok(Chosen {
+        name: name.clone(),
+        may_create,
+        remember: (may_create && is_unnamed_folder).then(|| args.manifest_file()),
+    })
 }
 
 /// Writes the name into `pontoon.toml`, so that the next deploy does not ask.
@@ -110,12 +125,12 @@ pub(super) fn name_from_folder(path: &Path) -> Option<AppName> {
     name.trim_end_matches('-').parse().ok()
 }
 
-fn can_ask() -> bool {
+pub(super) fn can_ask() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
 /// `default` is the answer if the user only presses Enter.
-fn confirm(question: &str, default: bool) -> anyhow::Result<bool> {
+pub(super) fn confirm(question: &str, default: bool) -> anyhow::Result<bool> {
     output::prompt(&format!("{question} [{}] ", if default { "Y/n" } else { "y/N" }))?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).context("cannot read the answer")?;

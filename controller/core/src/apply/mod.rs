@@ -124,9 +124,11 @@ impl State {
             Command::DestroyApp(command) => self.delete_app(&command.name),
             Command::Undelete(command) => self.as_a_whole(|state| state.undelete(command).map(drop)),
             Command::Purge(command) => self.as_a_whole(|state| state.purge(command)),
+            Command::DismissFinding(command) => self.dismiss_finding(command),
             Command::ProtectApp(command) => self.protect_app(command),
             Command::RenewBaseImage(command) => self.renew_base_image(command),
             Command::DeployImage(command) => self.deploy_image(command),
+            Command::StoreSettings(command) => self.store_settings(command),
             Command::SetImageUpdates(command) => self.set_image_updates(command),
             Command::SetMaintenance(command) => self.set_maintenance(command),
             Command::SetScale(command) => self.set_scale(command),
@@ -341,6 +343,7 @@ fn changes_settings_of(command: &Command) -> Option<&AppName> {
 fn may_grow(command: &Command) -> Option<&AppName> {
     Some(match command {
         Command::BuildSource(command) => &command.app,
+        Command::StoreSettings(command) => &command.app,
         Command::StartBuild(command) => &command.app,
         Command::StartSideBuild(command) => &command.app,
         Command::SetSideRelease(command) => &command.app,

@@ -89,3 +89,14 @@ pub struct SetImageUpdates {
     pub app: AppName,
     pub is_automatic: bool,
 }
+
+/// Replaces an app's stored settings, and deploys a source that was planned with the new ones.
+#[wire(kind = 257, level = 7)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreSettings {
+    pub app: AppName,
+    /// The command is refused if the app has others by now.
+    pub previous: pontoon_model::StoredSettings,
+    pub settings: pontoon_model::StoredSettings,
+    pub deploy: Option<Box<BuildSource>>,
+}

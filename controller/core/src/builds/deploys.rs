@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use pontoon_model::{
-    App, AppName, BlobRef, Build, BuildId, BuildOutcome, BuildState, CollectMap, Deployment, DeploymentId, Digest,
-    OtherArchitecture, Phase, Previous, ProcessName, Release, ReleaseNumber, ReleaseReason, ReleaseSettings, Scale,
-    Secret, SideReleaseOrigin,
+    App, AppName, BlobRef, Build, BuildId, BuildOutcome, BuildPurpose, BuildState, CollectMap, Deployment,
+    DeploymentId, Digest, OtherArchitecture, Phase, Previous, ProcessName, Release, ReleaseNumber, ReleaseReason,
+    ReleaseSettings, Scale, Secret, SideReleaseOrigin,
 };
 
 use super::commands::{BuildSource, CancelBuild, EndBuild};
@@ -123,6 +123,7 @@ impl State {
         let outcome = BuildOutcome::Failed { reason: "it was cancelled".into(), last_lines: Vec::new() };
         self.put_build(Build { state: BuildState::Ended { at: self.header.time, outcome }, ..Build::clone(&build) });
         self.build_failed(app, *id);
+        self.note_cancelled(*id);
         Ok(Reply::Done)
     }
 
@@ -141,7 +142,22 @@ impl State {
         }
         let (reason, last_lines) = ("it was cancelled".to_owned(), Vec::new());
         self.apply_op(&Op::FailDeployment { deployment: *id, version: row.version, reason, last_lines });
+        let was_live = self.app(app).is_some_and(|app| app.been_live.contains(&row.release));
+        if let Some(&ReleaseReason::Deploy { build }) = self.release(app, row.release).map(|release| &release.reason)
+            && !was_live
+        {
+            self.note_cancelled(build);
+        }
         Ok(Reply::Done)
+    }
+
+    /// A later change of settings must not deploy what somebody has stopped on purpose.
+    fn note_cancelled(&mut self, id: BuildId) {
+        if let Some(build) = self.build(id).filter(|build| build.settings.purpose == Some(BuildPurpose::Live)) {
+            let mut build = Build::clone(build);
+            build.settings.purpose = Some(BuildPurpose::Cancelled);
+            self.put_build(build);
+        }
     }
 
     pub(crate) fn end_build(&mut self, command: &EndBuild) -> Outcome {
@@ -187,6 +203,8 @@ impl State {
                 parts: parts_of(bundle, &command.facts.parts).into_iter().collect_map(),
                 preview,
                 initial_scale: BTreeMap::new(),
+                purpose: None,
+                awaited_env: Default::default(),
                 image_tag: command.facts.image.as_ref().and_then(|image| image.tag.clone()),
                 ..build.settings.clone()
             },

@@ -9,5 +9,6 @@ mod present;
 mod promote;
 mod side_builds;
 pub mod storage;
+mod stored_settings;
 mod turns;
 mod uploads;

@@ -25,6 +25,9 @@ pub const QUEUE_PATIENCE: Duration = Duration::from_secs(60 * 60);
 /// reports nothing for longer has lost it.
 pub const ENDED_WITHIN: Duration = Duration::from_secs(60 * 60);
 
+/// The end of an operation does not start the planner.
+const CHECK_DATABASE_EVERY: Duration = Duration::from_secs(2);
+
 pub(crate) fn step(draft: &mut Draft<'_>) {
     let mut queued = Vec::new();
     for id in draft.builds() {
@@ -44,12 +47,28 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
             continue;
         }
         match &build.state {
-            BuildState::Queued => queued.push(Build::clone(&build)),
+            BuildState::Queued => match draft.state.awaited_variable(&build) {
+                Some(variable) => await_database(draft, &build, variable),
+                None => queued.push(Build::clone(&build)),
+            },
             BuildState::Running { since } => watch(draft, &build, *since),
             BuildState::Ended { .. } => {}
         }
     }
     place_all(draft, queued);
+}
+
+/// The operation that creates the database has a time limit.
+fn await_database(draft: &mut Draft<'_>, build: &Build, variable: &str) {
+    if draft.state.pending_attachments(&build.app).contains(variable) {
+        draft.wake(draft.input.now.plus(CHECK_DATABASE_EVERY));
+        return;
+    }
+    let reason = format!(
+        "the database for {variable} was not created; `pontoon operation list` says why. Attach one, and retry the \
+         deploy"
+    );
+    draft.decide(Op::FailBuild { build: build.id, version: build.version, reason });
 }
 
 /// Whether a release is in use that the build makes for another architecture.

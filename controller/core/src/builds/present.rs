@@ -10,6 +10,7 @@ use pontoon_model::{
     SnapshotSchedule, VolumeSettings, VolumeUse,
 };
 
+use crate::apps::side_release::has_own_variables;
 use crate::level::RULES;
 use crate::outcome::Rejected;
 use crate::state::State;
@@ -78,6 +79,10 @@ impl<'a> Storage<'a> {
             has_framework_defaults: _,
             toolchains: _,
             built_in: _,
+            source: _,
+            effective: _,
+            purpose: _,
+            awaited_env: _,
             // A deploy has copied these into the app, and a rollback does not do so again.
             initial_scale: _,
             autoscale: _,
@@ -153,6 +158,11 @@ impl State {
         } else {
             None
         }
+    }
+
+    /// The variables that the servos have after a rollback to `older`.
+    pub fn env_after_rollback(&self, app: &App, older: &Release) -> BTreeMap<String, Secret> {
+        if has_own_variables(older) { app.env.clone() } else { self.with_present_variables(app, older) }
     }
 
     /// The variables of an older release, with today's credentials, attachments and shared variables.

@@ -16,6 +16,7 @@ impl State {
             ))
         })?;
         self.check_promotion(&app, &original)?;
+        super::stored_settings::check_promoted(&app, &original)?;
         let build = self.build_of(from, original.bundle.digest).cloned();
         let mut settings = ReleaseSettings {
             version: version.clone().or_else(|| original.settings.version.clone()),
@@ -35,7 +36,8 @@ impl State {
         let (id, created_at) = (BuildId(self.next_id()), self.header.time);
         // It keeps the source, in case a host of another architecture needs a build of its own.
         if let Some(build) = build {
-            let settings = ReleaseSettings { preview: None, overrides: None, ..build.settings.clone() };
+            let purpose = build.settings.purpose.and(Some(pontoon_model::BuildPurpose::Live));
+            let settings = ReleaseSettings { preview: None, overrides: None, purpose, ..build.settings.clone() };
             self.put_build(Build { id, app: name.clone(), created_at, settings, ..Build::clone(&build) });
         }
         let (env, reason) = (app.env.clone(), ReleaseReason::Deploy { build: id });

@@ -218,6 +218,7 @@ commands! {
     KeepOlderVolumes,
     NoteLosses,
     ProtectApp,
+    DismissFinding,
     Undelete,
     Purge,
     RenewBaseImage,
@@ -228,6 +229,7 @@ commands! {
     SetCloudflare,
     DeployImage,
     SetImageUpdates,
+    StoreSettings,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

@@ -48,8 +48,9 @@ impl State {
             )));
         }
         self.create_app_in(project, to)?;
-        let (App { scale, shared_env, labels, .. }, new) = (self.app_or_reject(from)?, self.app_or_reject(to)?);
-        self.put_app(App { scale, shared_env, labels, ..new });
+        let (App { scale, shared_env, labels, settings, .. }, new) =
+            (self.app_or_reject(from)?, self.app_or_reject(to)?);
+        self.put_app(App { scale, shared_env, labels, settings, ..new });
         self.set_env(to, env, &[])?;
         self.set_traffic(&SetTraffic { app: to.clone(), traffic: self.edge.traffic_of(from).0, after: None })?;
         self.set_access(&SetAccess { app: to.clone(), access: self.edge.access_of(from).0, after: None })?;

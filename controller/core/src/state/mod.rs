@@ -13,6 +13,7 @@ mod first_ids;
 pub(crate) mod groups;
 pub mod host_names;
 mod interner;
+mod latest_deploy;
 mod next_epoch;
 mod operations;
 mod owners;

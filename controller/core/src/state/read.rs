@@ -403,26 +403,12 @@ impl State {
         self.builds.values().filter(|build| build.settings.service.is_some()).filter(is_live).map(|build| build.source)
     }
 
-    /// The newest build of an app that has no live release yet, once it has ended. Its source is kept, so that it can be retried. Services,
-    /// compose files and repositories have their own ways to deploy again.
-    pub fn first_deploy(&self, name: &AppName) -> Option<&Arc<Build>> {
-        let app = self.app(name).filter(|app| app.live.is_none() && app.preview_of.is_none())?;
-        let project = app.project.as_ref().and_then(|project| self.project(project));
-        if project.is_some_and(|project| project.services.values().any(|service| service.app == *name))
-            || self.git_of(name).is_some_and(|row| row.remote.is_some())
-        {
-            return None;
-        }
-        let mut ended = self.unsettled.ended_builds(name).rev().filter_map(|id| self.build(id));
-        ended.find(|build| build.settings.rebuilds.is_none()).filter(|build| build.settings.service.is_none())
-    }
-
-    /// All that controllers and backups keep: [`State::blobs`], [`State::service_sources`] and the source of each [`State::first_deploy`].
+    /// All that controllers and backups keep: [`State::blobs`], [`State::service_sources`], and the sources that
+    /// can be deployed again without an upload.
     pub fn kept_blobs<Digests: FromIterator<Digest>>(&self) -> Digests {
-        let first = self.apps.keys().filter_map(|app| Some(self.first_deploy(app)?.source));
         self.blobs()
             .chain(self.with_trash().flat_map(Self::service_sources))
-            .chain(first)
+            .chain(self.with_trash().flat_map(Self::sources_to_deploy_again))
             .map(|blob| blob.digest)
             .collect()
     }

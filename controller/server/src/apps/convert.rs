@@ -43,6 +43,7 @@ pub(crate) fn app(state: &State, app: &App, waiting: &WaitReasons) -> api::App {
         commit: live.and_then(|live| live.settings.commit.clone()),
         newest: state.releases(&app.name).next_back().map(|release| release.number),
         deployment: app.deployment,
+        failed_build: state.failed_deploy(&app.name).map(|build| build.id),
         scale: scale.collect(),
         labels: app.labels.clone(),
         locked: state.is_locked(&app.name),
@@ -102,7 +103,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             _ => None,
         },
         watched: row.phase.before().is_some() && app.live.is_some_and(|live| live.deployment == row.id),
-        warnings: [unhealthy, completed, outdated].into_iter().flatten().collect(),
+        warnings: [unhealthy, completed, outdated, old_code(state, app, row)].into_iter().flatten().collect(),
         superseded: row.is_superseded(),
         started_at: row.started_at.0,
         ended_at: match row.phase {
@@ -110,6 +111,15 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             _ => None,
         },
     }
+}
+
+/// A change of variables or a restart after a failed deploy must not look as if it had mended that.
+fn old_code(state: &State, app: &App, row: &Deployment) -> Option<String> {
+    let failed = state.failed_deploy(&app.name)?;
+    let is_later = app.live?.deployment == row.id && row.started_at >= failed.created_at;
+    let is_rollback =
+        matches!(state.release(&app.name, row.release)?.reason, pontoon_model::ReleaseReason::Rollback { .. });
+    (is_later && !is_rollback).then(|| api::App::old_code_warning(&app.name, failed.id))
 }
 
 /// With the parts of an image.
@@ -139,7 +149,11 @@ fn outcome<'a>(state: &'a State, app: &App, release: &Release) -> (ReleaseState,
 
 pub(crate) fn release(state: &State, app: &App, release: &Release) -> api::Release {
     let (release_state, deployment) = outcome(state, app, release);
-    let before = state.releases(&app.name).rfind(|other| other.number < release.number);
+    let mut was_live = app.been_live.range(..release.number).rev();
+    let before = was_live.find_map(|number| state.release(&app.name, *number));
+    let rollback_changes = state.live_release(&app.name).map(|live| {
+        super::release_changes::of_entries("variables", &live.env, &state.env_after_rollback(app, release))
+    });
     api::Release {
         user: release.settings.user.clone(),
         number: release.number,
@@ -164,6 +178,7 @@ pub(crate) fn release(state: &State, app: &App, release: &Release) -> api::Relea
         bundle_size: bundle_size(release).0,
         commit: release.settings.commit.clone(),
         changes: before.map(|before| super::release_changes::between(before, release)).unwrap_or_default(),
+        rollback_changes: rollback_changes.unwrap_or_default(),
         reads_platform_files: release.settings.reads_platform_files,
         has_framework_defaults: release.settings.has_framework_defaults,
         toolchains: release.settings.toolchains.clone(),

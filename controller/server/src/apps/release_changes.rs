@@ -29,7 +29,11 @@ pub(super) fn between(old: &Release, new: &Release) -> Vec<String> {
     changes
 }
 
-fn of_entries<K: Ord + ToString, V: PartialEq>(what: &str, old: &BTreeMap<K, V>, new: &BTreeMap<K, V>) -> Vec<String> {
+pub(super) fn of_entries<K: Ord + ToString, V: PartialEq>(
+    what: &str,
+    old: &BTreeMap<K, V>,
+    new: &BTreeMap<K, V>,
+) -> Vec<String> {
     let mut names = BTreeMap::<_, Vec<_>>::new();
     for name in BTreeSet::from_iter(old.keys().chain(new.keys())) {
         let how = match (old.get(name), new.get(name)) {

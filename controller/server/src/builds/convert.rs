@@ -18,7 +18,10 @@ use crate::rest::params::find_build;
 fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api::Build {
     let (build_state, reason, last_lines) = match &build.state {
         BuildState::Queued => {
-            (api::states::BuildState::Queued, waiting.get(&build.app).map(|sentences| sentences.join("; ")), Vec::new())
+            let database =
+                state.awaited_variable(build).map(|name| format!("the database for {name} is being created"));
+            let reason = database.or_else(|| waiting.get(&build.app).map(|sentences| sentences.join("; ")));
+            (api::states::BuildState::Queued, reason, Vec::new())
         }
         BuildState::Running { .. } => (api::states::BuildState::Running, None, Vec::new()),
         BuildState::Ended { outcome: BuildOutcome::Succeeded { .. }, .. } => {
@@ -46,7 +49,7 @@ fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api::Build {
         deployment,
         created_at: build.created_at.0,
         operation: None,
-        can_retry: super::retry::is_possible(state, build),
+        can_retry: state.can_retry(build),
         architecture: build.settings.rebuilds.as_ref().map(|wanted| wanted.architecture.clone()),
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod image_updates;
 pub(crate) mod promote;
 mod release_storage;
 pub(crate) mod retry;
+pub(crate) mod settings;
 pub(crate) mod source;
 pub(crate) mod start;
 mod variables;

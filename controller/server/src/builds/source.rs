@@ -10,7 +10,7 @@ use http::HeaderMap;
 use http::header::CONTENT_LENGTH;
 use pontoon_api::builds::source::{MAX_IMAGE_PACKED, MAX_PACKED};
 use pontoon_api::observability::usage::UnkeptFiles;
-use pontoon_api::query::UploadQuery;
+use pontoon_api::query::{InspectQuery, UploadQuery};
 use pontoon_api::{DownloadSource, ErrorCode, Source};
 use pontoon_core::command::NoteUpload;
 use pontoon_core::{State, level};
@@ -46,16 +46,21 @@ pub(crate) async fn upload(
 ) -> ApiResult<Json<Source>> {
     let allowed = if dry_run { Ok(()) } else { find_app(&api.cluster.feed.snapshot(), &app).map(drop) };
     let (_permit, incoming) = receive(&api, allowed, &headers, body).await?;
-    let source = accept(&api, Some(&app), dry_run, incoming).await?;
+    let source = accept(&api, &app, dry_run, incoming).await?;
     if !dry_run {
         note_upload(&api, app, &source).await?;
     }
     Ok(Json(source))
 }
 
-pub(crate) async fn inspect(Context(api): Context<Api>, headers: HeaderMap, body: Body) -> ApiResult<Json<Source>> {
+pub(crate) async fn inspect(
+    Context(api): Context<Api>,
+    Query(query): Query<InspectQuery>,
+    headers: HeaderMap,
+    body: Body,
+) -> ApiResult<Json<Source>> {
     let (_permit, incoming) = receive(&api, Ok(()), &headers, body).await?;
-    accept(&api, None, true, incoming).await.map(Json)
+    for_new_app(&api, &query, incoming).await.map(Json)
 }
 
 /// Writes an upload to a file, if it is `allowed`.
@@ -99,7 +104,7 @@ pub(crate) async fn download(
     while let Some(bytes) = download.next().await? {
         incoming.write(&bytes).await?;
     }
-    let source = accept(&api, Some(&app), false, incoming).await?;
+    let source = accept(&api, &app, false, incoming).await?;
     note_upload(&api, app, &source).await?;
     Ok(Json(source))
 }
@@ -129,18 +134,25 @@ pub(crate) fn permit(api: &Api) -> ApiResult<SemaphorePermit<'_>> {
     permit.map_err(|_| ApiError::busy("this controller is receiving too many uploads; try again soon"))
 }
 
-/// Inspects a received source, and stores it unless this is a dry run. Without `app`, it is for a new one.
-pub(crate) async fn accept(
-    api: &Api,
-    app: Option<&AppName>,
-    dry_run: bool,
-    mut incoming: Incoming,
-) -> ApiResult<Source> {
+/// Inspects a received source, and stores it unless this is a dry run.
+pub(crate) async fn accept(api: &Api, app: &AppName, dry_run: bool, incoming: Incoming) -> ApiResult<Source> {
+    accept_with(api, history(&api.cluster.feed.snapshot(), app), dry_run, incoming).await
+}
+
+/// Only inspects it.
+pub(crate) async fn for_new_app(api: &Api, query: &InspectQuery, incoming: Incoming) -> ApiResult<Source> {
+    let stored = query.settings();
+    pontoon_model::check_stored_settings(&stored).map_err(ApiError::invalid)?;
+    accept_with(api, History { stored, ..api.cluster.feed.look(history_of_new_app) }, true, incoming).await
+}
+
+async fn accept_with(api: &Api, history: History, dry_run: bool, mut incoming: Incoming) -> ApiResult<Source> {
     let path = incoming.flushed().await?.to_owned();
     let state = api.cluster.feed.snapshot();
-    let history = app.map_or_else(|| history_of_new_app(&state), |app| history(&state, app));
+    let app = history.app.as_ref();
+    let known = history.clone();
     let Prepared { inspection, detected, converted, top_folder } =
-        on_worker(move || Ok(pontoon_source::prepare(&path, &history)?)).await?;
+        on_worker(move || Ok(pontoon_source::prepare(&path, &known)?)).await?;
     if let Some(converted) = converted {
         incoming = api.store.copy(converted.path(), MAX_IMAGE_PACKED).await?;
     }
@@ -162,6 +174,7 @@ pub(crate) async fn accept(
     }
     notes.extend(detected.notes.iter().map(ToString::to_string));
     Ok(Source {
+        proposal: app.is_none().then(|| pontoon_source::proposal::of(&inspection, &detected, &history)),
         missing_variables: super::variables::missing(
             &detected.manifest,
             app.and_then(|app| state.app(app)).map(AsRef::as_ref),
@@ -195,6 +208,7 @@ pub(crate) fn history(state: &State, app: &AppName) -> History {
         most_memory: most,
         jobs: state.app(app).iter().flat_map(|row| row.jobs.values()).map(|(job, _)| job.command.clone()).collect(),
         app: Some(app.clone()),
+        stored: state.app(app).map(|row| state.with_inherited_settings(row, &row.settings)).unwrap_or_default(),
         variables: state.app(app).iter().flat_map(|row| row.env.keys()).cloned().collect(),
         runtime: state.releases(app).next_back().map(|release| release.settings.builder_of(release.language)),
         live_has_web: state.live_release(app).map(|release| release.processes.contains_key(&ProcessName::web())),

@@ -9,7 +9,7 @@ use pontoon_core::{Command, Reply, State, check_env_value, level};
 use pontoon_model::{
     self as model, AppName, BlobRef, BuildId, CanaryPlan, CollectMap, Digest, PreviewPlan, ReleaseSettings,
 };
-use pontoon_source::{Detected, Inspection, fitting};
+use pontoon_source::{Detected, History, Inspection, fitting};
 
 use super::source::{examine, history};
 use super::variables;
@@ -55,7 +55,7 @@ impl Builder {
         let cluster = &self.cluster;
         let state = cluster.feed.snapshot();
         caller.check_change(&state, app)?;
-        let (source, files, mut detected) = self.check(&state, app, &wanted).await?;
+        let (source, files, mut detected) = self.check(&state, app, &wanted, history(&state, app)).await?;
         let raise = EarlyRaise::DeployWithRuntime;
         if raise.applies_at(state.feature_level())
             && wanted.preview.is_none()
@@ -92,7 +92,17 @@ impl Builder {
 
     /// The command that builds a stored source, for an operation to propose with others. `state` has the app.
     pub(crate) async fn command(&self, state: &State, app: &AppName, source: Digest) -> ApiResult<BuildSource> {
-        let (source, _, mut detected) = self.check(state, app, &StartBuild::of(source)).await?;
+        self.command_with(state, app, &StartBuild::of(source), history(state, app)).await
+    }
+
+    pub(super) async fn command_with(
+        &self,
+        state: &State,
+        app: &AppName,
+        wanted: &StartBuild,
+        history: History,
+    ) -> ApiResult<BuildSource> {
+        let (source, _, mut detected) = self.check(state, app, wanted, history).await?;
         detected.settings.generated_env = variables::generate(&self.cluster, state, app, &detected.manifest)?;
         Ok(build_command(app, source, detected, None))
     }
@@ -103,12 +113,12 @@ impl Builder {
         state: &State,
         app: &AppName,
         wanted: &StartBuild,
+        history: History,
     ) -> ApiResult<(BlobRef, Inspection, Detected)> {
         find_app(state, app)?;
         self.fetcher.ensure(&wanted.source).await?;
         let size = self.store.size(&wanted.source).await.ok_or(BlobError::Missing { digest: wanted.source })?;
         let source = BlobRef { digest: wanted.source, size };
-        let history = history(state, app);
         let reads_platform_files = !history.ignores_platform_files;
         let has_framework_defaults = !history.keeps_former_defaults;
         let (files, mut detected) = examine(self.store.path(&source.digest), history).await?;
@@ -116,7 +126,13 @@ impl Builder {
         detected.settings.has_framework_defaults = has_framework_defaults;
         add_wishes(&mut detected, wanted)?;
         fit_to_cluster(state, &mut detected)?;
-        variables::check(state, app, &detected.manifest, wanted.preview.as_ref())?;
+        if detected.settings.service.is_none() && state.check_takes_settings(find_app(state, app)?).is_ok() {
+            make_repeatable(&mut detected, source, wanted);
+            if state.live_release(app).is_none() {
+                detected.settings.awaited_env = state.pending_attachments(app);
+            }
+        }
+        variables::check(state, app, &detected, wanted.preview.as_ref())?;
         if wanted.beside.is_none() {
             check_web(state, app, &files, &detected)?;
             check_something_runs(state, app, &detected)?;
@@ -147,6 +163,16 @@ fn add_wishes(detected: &mut Detected, wanted: &StartBuild) -> ApiResult<()> {
     detected.settings.version = wanted.version.clone();
     detected.settings.canary = wanted.canary.clone().map(checked).transpose()?;
     Ok(())
+}
+
+/// Records what a retry and a change of stored settings need.
+fn make_repeatable(detected: &mut Detected, source: BlobRef, wanted: &StartBuild) {
+    detected.settings.source = Some(source);
+    detected.settings.effective = detected.effective.clone();
+    detected.settings.purpose = Some(match wanted.beside {
+        Some(SetSideRelease { share, servos: count }) => model::BuildPurpose::Side { share, count },
+        None => model::BuildPurpose::Live,
+    });
 }
 
 /// Keeps the settings that all controllers can read, and chooses the architecture.
@@ -214,7 +240,10 @@ fn check_web(state: &State, app: &AppName, files: &Inspection, detected: &Detect
     let names: Vec<_> = detected.processes.keys().map(model::ProcessName::as_str).collect();
     let (add, or_write) = match files.has_file(model::Runtime::COMPOSE_DOCKERFILE) {
         true => ("Publish its HTTP port under `ports`", ""),
-        false => ("Add a line `web: COMMAND` to the Procfile", ", or write web = 0 under [scale] in pontoon.toml"),
+        false => (
+            "Add a line `web: COMMAND` to the Procfile, or run `pontoon settings set start='COMMAND' --stage`",
+            ", or write web = 0 under [scale] in pontoon.toml",
+        ),
     };
     Err(ApiError::conflict(format!(
         "this source has no web process (only {}), so {app} would stop serving requests. {add}. To remove web on purpose, {way_out} \

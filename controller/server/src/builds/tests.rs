@@ -1,6 +1,7 @@
 //! Tests uploads and the start of builds.
 
 mod git;
+mod settings;
 
 use std::io::Write;
 

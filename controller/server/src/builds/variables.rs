@@ -7,6 +7,7 @@ use pontoon_api::manifest::{Encoding, Manifest, Variable};
 use pontoon_api::{MissingVariable, PreviewSettings};
 use pontoon_core::State;
 use pontoon_model::{App, AppName, Secret, ServiceSettings};
+use pontoon_source::Detected;
 
 use crate::apps::env::place;
 use crate::rest::Cluster;
@@ -17,7 +18,7 @@ use crate::rest::params::find_app;
 pub(super) fn check(
     state: &State,
     app: &AppName,
-    manifest: &Manifest,
+    Detected { manifest, settings, .. }: &Detected,
     preview: Option<&PreviewSettings>,
 ) -> ApiResult<()> {
     let env = &find_app(state, app)?.env;
@@ -26,7 +27,11 @@ pub(super) fn check(
             "pontoon.toml has [service], but {app} is an ordinary app; create the service with `pontoon db create ./FOLDER NAME`"
         )));
     }
-    let is_set = |name: &String| env.contains_key(name) || preview.is_some_and(|own| own.env.contains_key(name));
+    let is_set = |name: &String| {
+        env.contains_key(name)
+            || settings.awaited_env.contains(name)
+            || preview.is_some_and(|own| own.env.contains_key(name))
+    };
     let unset = manifest.env.iter().filter(|(name, _)| !is_set(name));
     let (names, commands): (Vec<_>, Vec<_>) =
         unset.filter_map(|(name, one)| Some((name, one.command(name, app)?))).unzip();

@@ -6,6 +6,7 @@ use axum::extract::State as Context;
 use pontoon_api::Source;
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::git_sync::{ConnectGit, FindRepositories, GitChanged, Repositories};
+use pontoon_api::query::InspectQuery;
 use pontoon_core::command::{ChangeGit, GitChange};
 use pontoon_core::{State, level};
 use pontoon_kit::network::is_public;
@@ -24,7 +25,7 @@ use crate::builds::source;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Json, Key, Path};
+use crate::rest::extract::{Json, Key, Path, Query};
 
 const POLL_SECONDS: u32 = 60;
 const POLL_RANGE: RangeInclusive<u32> = 10..=86_400;
@@ -116,7 +117,11 @@ pub(crate) async fn connect(
     Ok(Applied { index, body: GitChanged { index, notes } })
 }
 
-pub(crate) async fn inspect(Context(sync): Context<GitSync>, Json(body): Json<ConnectGit>) -> ApiResult<Json<Source>> {
+pub(crate) async fn inspect(
+    Context(sync): Context<GitSync>,
+    Query(query): Query<InspectQuery>,
+    Json(body): Json<ConnectGit>,
+) -> ApiResult<Json<Source>> {
     let (api, address) = (&sync.api, Address::parse(&body.url)?);
     let _permit = source::permit(api)?;
     let credentials = credentials(&body, &address, Credentials::default()).await?;
@@ -127,7 +132,7 @@ pub(crate) async fn inspect(Context(sync): Context<GitSync>, Json(body): Json<Co
     checkout.fetch(&[(&format!("refs/heads/{branch}"), FETCHED)], 1).await?;
     let commit = checkout.inspect(|repository, _| repository.describe(FETCHED)).await?;
     let packed = checkout.pack(&commit.id, &source, true).await?;
-    let mut found = source::accept(api, None, true, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
+    let mut found = source::for_new_app(api, &query, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
     found.notes.extend(packed.warnings);
     Ok(Json(found))
 }

@@ -1,5 +1,6 @@
 //! Apps: their settings, releases and servos.
 
+pub mod findings;
 pub mod jobs;
 pub mod releases;
 pub mod servos;
@@ -114,6 +115,9 @@ pub struct App {
     pub newest: Option<ReleaseNumber>,
     /// The deployment in progress.
     pub deployment: Option<DeploymentId>,
+    /// The build of its latest deploy, if that has failed. The live release is then of an earlier deploy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_build: Option<pontoon_model::BuildId>,
     /// Wanted number and size, by process type.
     pub scale: BTreeMap<ProcessName, AppScale>,
     #[serde(default)]
@@ -137,6 +141,14 @@ pub struct App {
 }
 
 impl App {
+    /// For a change that is made while the app has a `failed_build`.
+    pub fn old_code_warning(app: &AppName, failed: pontoon_model::BuildId) -> String {
+        format!(
+            "the old code still serves, because the latest deploy (build {failed}) has failed; to retry that with the \
+             present variables, run `pontoon deploy --retry --app {app}`"
+        )
+    }
+
     /// How many servos it should have.
     pub fn wanted(&self) -> u32 {
         let scaled: u32 = self.scale.values().map(|scale| scale.count + scale.sites.values().sum::<u32>()).sum();

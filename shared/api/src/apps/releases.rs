@@ -93,6 +93,9 @@ pub struct Release {
     /// Whether files such as `fly.toml` and `bin/post_compile` count. They do not for apps that an earlier version has deployed.
     #[serde(default)]
     pub reads_platform_files: bool,
+    /// The variables that a rollback to it would add, change and remove; one line for each of the three.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rollback_changes: Vec<String>,
     /// Whether the app gets the defaults of its framework. One that version 1.0 or earlier has deployed does not.
     #[serde(default)]
     pub has_framework_defaults: bool,

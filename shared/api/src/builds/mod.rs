@@ -1,7 +1,9 @@
 //! Sources and their builds.
 
 pub mod images;
+pub mod proposal;
 pub mod runtimes;
+pub mod settings;
 pub mod source;
 
 use std::collections::BTreeMap;
@@ -104,6 +106,9 @@ pub struct Source {
     /// The variables that the app must get before this can be built.
     #[serde(default)]
     pub missing_variables: Vec<MissingVariable>,
+    /// Only for a new app.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proposal: Option<proposal::Proposal>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -135,7 +140,7 @@ pub struct Build {
     /// In milliseconds since 1970; 0 if the controller does not say.
     #[serde(default)]
     pub created_at: u64,
-    /// Whether it is the latest try of an app's first deploy, which has failed.
+    /// Whether it is the app's latest deploy, and has failed. Below feature level 7, only for a first deploy.
     #[serde(default)]
     pub can_retry: bool,
     /// If it makes an existing release for hosts of another architecture: which.

@@ -25,9 +25,11 @@ use crate::access::audit::Audit;
 use crate::access::permissions;
 use crate::access::tokens::{CreateToken, CreatedToken, Token};
 use crate::accounts::{self, sign_in};
+use crate::apps::findings::{Dismissal, Findings};
 use crate::apps::releases::{DataRollback, Deployment, Release, RollBackWithData, Rollback};
 use crate::apps::servos::{RunOneOff, Servo};
 use crate::apps::{App, ChangeEnv, ChangeLabels, CreateApp, LabelItem, Lock, Protection, SetScale, jobs, side_release};
+use crate::builds::settings::{AppSettings, ChangeSettings, SettingsChanged};
 use crate::builds::{Build, DownloadSource, Source, StartBuild};
 use crate::changed::{Changed, ItemChanged};
 use crate::data::{backups, replication, services, trash, volumes};
@@ -75,6 +77,12 @@ generate::endpoints! {
         /// Sets and removes environment variables. With `stage`, the change takes effect with the next release.
         ChangeEnv: PATCH "/v1/apps/{app}/env", OwnApp,
             change_env(app: &AppName), body ChangeEnv => Changed;
+        /// What was seen to be wrong with an app's live release and its newest deployment.
+        ShowFindings: GET "/v1/apps/{app}/findings", ReadApp,
+            show_findings(app: &AppName) => Findings;
+        /// Hides a finding, also in later releases, or shows it again.
+        DismissFinding: PATCH "/v1/apps/{app}/findings", OwnApp,
+            dismiss_finding(app: &AppName), body Dismissal => Changed;
         /// An app's labels.
         ShowLabels: GET "/v1/apps/{app}/labels", ReadApp,
             show_labels(app: &AppName) => Labels;
@@ -146,6 +154,12 @@ generate::endpoints! {
         /// Builds and deploys the source of a build with `can_retry` again, with the app's present variables and without a version name.
         RetryBuild: POST "/v1/apps/{app}/builds/{build}/retry", DeployApp,
             retry_build(app: &AppName, build: BuildId) => Build;
+        /// An app's stored settings, and the values that its deploys use, each with its origin.
+        ShowSettings: GET "/v1/apps/{app}/settings", ReadCommands,
+            show_settings(app: &AppName) => AppSettings;
+        /// Changes stored settings, and deploys the app with them, without an upload. They stay if that deploy fails.
+        ChangeSettings: PATCH "/v1/apps/{app}/settings", OwnApp,
+            change_settings(app: &AppName), body ChangeSettings => SettingsChanged;
         /// The output of a build. With `follow`, the stream ends with the build.
         BuildLog: GET "/v1/apps/{app}/builds/{build}/log", ReadCommands,
             build_log(app: &AppName, build: BuildId), query OutputQuery => Log;
@@ -211,13 +225,13 @@ generate::endpoints! {
             set_git_source(app: &AppName), body GitSource => Changed;
         /// Says what a new app would be built as from a repository. Nothing is stored.
         InspectGit: POST "/v1/inspections/git", ProjectAdmin,
-            inspect_git(), body git_sync::ConnectGit => Source;
+            inspect_git(), query InspectQuery, body git_sync::ConnectGit => Source;
         /// The repositories that a token of a forge can see.
         FindRepositories: POST "/v1/inspections/forge", ProjectAdmin,
             find_repositories(), body git_sync::FindRepositories => git_sync::Repositories;
         /// Says what a new app would be built as from an archive. Nothing is stored.
         InspectSource: POST "/v1/inspections/source", ProjectAdmin,
-            inspect_source(), upload Archive => Source;
+            inspect_source(), query InspectQuery, upload Archive => Source;
         /// Checks that a repository can be read, and from then on deploys the newest commit of its branch.
         ConnectGit: PUT "/v1/apps/{app}/git", OwnApp,
             connect_git(app: &AppName), body git_sync::ConnectGit => git_sync::GitChanged;

@@ -23,7 +23,7 @@ const HOST_GATEWAY: &str = "host-gateway";
 pub struct ContainerSection {
     hostname: Option<String>,
     init: Option<bool>,
-    port: Option<std::num::NonZeroU16>,
+    pub port: Option<std::num::NonZeroU16>,
     port_variable: Option<bool>,
     memory_limit: Option<bool>,
     read_only: bool,

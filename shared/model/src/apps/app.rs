@@ -69,6 +69,11 @@ pub struct App {
     /// Each has the last release from before that, up to which a rollback leaves the variable as it is.
     #[since(7)]
     pub managed_env: BTreeMap<String, ReleaseNumber>,
+    #[since(7)]
+    pub settings: crate::StoredSettings,
+    /// The ids of the findings that people do not want to see.
+    #[since(7)]
+    pub dismissed: BTreeSet<String>,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
     #[since(8)]
@@ -101,6 +106,8 @@ impl App {
             id: crate::AppId::default(),
             permits: Permits::default(),
             managed_env: BTreeMap::new(),
+            dismissed: BTreeSet::new(),
+            settings: BTreeMap::new(),
             #[cfg(feature = "next-level")]
             note: String::new(),
         }

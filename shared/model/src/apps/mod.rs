@@ -10,4 +10,5 @@ pub mod release;
 pub mod servo;
 pub mod settings;
 pub mod side_release;
+pub mod stored_settings;
 pub mod undo;

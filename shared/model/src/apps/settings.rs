@@ -164,6 +164,18 @@ pub struct ReleaseSettings {
     /// The variables whose values are in the built files. A last `*` stands for any rest of the name.
     #[since(7)]
     pub built_in: BTreeSet<String>,
+    /// What it is built from, so that it can be deployed with other stored settings.
+    #[since(7)]
+    pub source: Option<BlobRef>,
+    /// Its values for all that can be a stored setting.
+    #[since(7)]
+    pub effective: BTreeMap<crate::SettingKey, crate::Setting>,
+    /// Only of builds that can be retried.
+    #[since(7)]
+    pub purpose: Option<crate::BuildPurpose>,
+    /// Only of a new app's builds: they wait for these URLs of databases that are being created.
+    #[since(7)]
+    pub awaited_env: BTreeSet<String>,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the

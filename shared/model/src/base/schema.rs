@@ -7,7 +7,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use crate::labels::Labels;
 use crate::{
     AddressRange, AppName, BalancerName, ControllerName, Destination, Digest, HostName, ProcessName, ProjectName,
-    Scope, SiteName,
+    Scope, SettingKey, SiteName,
 };
 
 macro_rules! texts {
@@ -36,5 +36,6 @@ texts! {
     Scope: { "type": "string", "pattern": "^(admin|read|(deploy|deploy-only|project):.+)$" };
     AddressRange: { "type": "string", "description": "An IP address, or a network as in `10.0.0.0/8`." };
     Destination: { "type": "string", "description": "An IPv4 address, a network or `host`, with or without `:PORT`." };
+    SettingKey: { "type": "string", "description": "`start`, `build`, `release`, `port`, `health` or `volume.NAME`." };
     Labels: { "type": "object", "additionalProperties": { "type": "string" } };
 }

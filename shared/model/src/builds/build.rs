@@ -63,6 +63,19 @@ pub enum BuildState {
     Ended { at: Timestamp, outcome: BuildOutcome },
 }
 
+/// What a build is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BuildPurpose {
+    Live,
+    /// It was to go live, until somebody cancelled it or its deployment.
+    Cancelled,
+    Side {
+        share: u8,
+        count: Option<u32>,
+    },
+}
+
 /// How a build ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BuildOutcome {

@@ -161,7 +161,10 @@ pub fn unhealthy(state: &State, servo: &Servo) -> Option<String> {
     let path = path.split_once('?').map_or(path, |(path, _)| path);
     let answers = http_status.map_or_else(|| "does not answer".to_owned(), |status| format!("answers {status} to"));
     let hint = match http_status.filter(|_| !has_health_path(state, servo)) {
-        Some(400) => " (does the app allow its new host name? If 400 is right, set [health] path in pontoon.toml)",
+        Some(400) => {
+            " (does the app allow its new host name? If 400 is right, set [health] path in pontoon.toml, or run \
+             `pontoon settings set health=/PATH`)"
+        }
         Some(_) => ", or to the page that this redirects to",
         None => "",
     };

@@ -20,6 +20,9 @@ fn flaw(dice: &mut Dice) -> Option<Flaw> {
 
 fn source(cluster: &mut Cluster, app: &AppName, program: Program, has_volume: bool) -> BuildSource {
     let mut build = cluster.programs.source(app, program, &["web", "tcp-mqtt"]);
+    if cluster.state.feature_level() >= pontoon_core::level::STORED_SETTINGS {
+        (build.settings.source, build.settings.purpose) = (Some(build.source), Some(BuildPurpose::Live));
+    }
     let detected = if program.is_image { None } else { program.data_folder };
     build.settings.data_folders = Some(detected.into_iter().map(str::to_owned).collect());
     if has_volume {
@@ -93,6 +96,20 @@ fn last_source(cluster: &Cluster, dice: &mut Dice) -> Option<BuildSource> {
     let last = cluster.state.newest_build(&app_where(cluster, dice, is_plain)?)?;
     let Build { app, source, language, processes, health, settings, .. } = Build::clone(last);
     Some(BuildSource { app, source, language, processes, health, settings: settings.into(), beside: None })
+}
+
+/// Adds a volume, with or without a new build.
+pub fn store_settings(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    if cluster.state.feature_level() < pontoon_core::level::STORED_SETTINGS {
+        return None;
+    }
+    let mut build = last_source(cluster, dice)?;
+    build.settings.volumes.extend([volume("data", "/data")]);
+    build.settings.in_place = Some(true);
+    let (app, settings) = (build.app.clone(), [(name("volume.data"), "/data".into())].into());
+    let (previous, deploy) = (cluster.state.app(&app)?.settings.clone(), (!dice.one_in(4)).then(|| build.into()));
+    let told = format!("settings set volume.data=/data --app {app}{}", if deploy.is_some() { "" } else { " --stage" });
+    cluster.request(told, StoreSettings { app, previous, settings, deploy })
 }
 
 pub fn deploy_again(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {

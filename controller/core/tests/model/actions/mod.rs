@@ -88,14 +88,14 @@ pub const THEMES: &[Theme] = themes! {
     // Volumes and snapshots.
     create_project new_app_with_volume wait_minutes => snapshot restore_snapshot move_volumes import_volume
         remove_volume prune prune purge restore restore remove_app new_app_with_volume change_schedule wait_minutes
-        wait_minutes wait_days lock_app lock_project undo_restore;
+        wait_minutes wait_days lock_app lock_project undo_restore store_settings;
     // What the cluster changes unattended.
     deploy_compose new_image_app link => update_image update_image update_image update_image renew_base_image link
         new_app deploy scale fail_next_task change_leader wait_days;
     // Releases.
     create_project new_app new_app => deploy deploy_as_released preview preview end_preview change_preview promote
         roll_back restart run_command run_command set_variable share_variable cancel_deploy cancel_deploy crash
-        configure_app preview_earlier_release open_pull_request;
+        configure_app preview_earlier_release open_pull_request store_settings store_settings;
     // Backups, and disks that fail.
     set_backups new_app_with_volume create_database snapshot => snapshot damage_snapshot turn_disk_back
         keep_older_volumes rescue remove_app restore change_schedule wait_minutes wait_minutes configure_cluster;

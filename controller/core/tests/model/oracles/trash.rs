@@ -51,7 +51,7 @@ fn parts(state: &State, name: &AppName) -> BTreeSet<Part> {
     let (Some(app), edge) = (state.app(name), state.edge()) else { return BTreeSet::new() };
     let mut own = vec![
         format!("program {:?}", state.live_release(name).map(|live| live.bundle.size.0)),
-        format!("{:?}", (&app.labels, &app.jobs, app.replica, app.updates_image)),
+        format!("{:?}", (&app.labels, &app.jobs, app.replica, app.updates_image, &app.settings)),
         format!("{:?}", (edge.traffic_of(name).0, edge.access_of(name).0)),
     ];
     own.extend(state.autoscale_of(name).iter().flat_map(|row| &row.rules).map(|rules| format!("{rules:?}")));

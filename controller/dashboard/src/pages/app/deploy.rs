@@ -1,16 +1,14 @@
 //! Deploys a folder, an archive, an image, or the build of another app. New apps take the same steps.
 
-use std::collections::BTreeMap;
-
 use axum::extract::Request;
 use axum::response::Redirect;
 use pontoon_api::apps::side_release::{PromoteFrom, SetSideRelease};
-use pontoon_api::data::services::ChangeLinks;
 use pontoon_api::query::{AppQuery, UploadQuery};
-use pontoon_api::{ChangeEnv, Source, StartBuild};
+use pontoon_api::{Source, StartBuild};
 use pontoon_model::Project;
 
 use super::git;
+use super::setup::Setup;
 use crate::pages::prelude::*;
 use crate::upload::{self, Archive};
 use crate::visit::Subject;
@@ -61,7 +59,7 @@ async fn page(api: &Api, app: AppName) -> Answer<Markup> {
 
 pub(crate) fn upload_fields() -> [Field; 2] {
     [
-        Field::folder("files", "Folder").hint("What `.gitignore` lists is left out."),
+        Field::folder("files", "Folder").hint("Ignored files are left out, as by `pontoon deploy`."),
         Field::file("archive", "Or an archive").hint("zip, tar, tar.gz or tar.zst"),
     ]
 }
@@ -93,74 +91,8 @@ pub(crate) fn image(form: &Submitted) -> Answer<Archive> {
     Archive::of(&[("Dockerfile", &format!("FROM {image}\n")), ("pontoon.toml", &settings)])
 }
 
-/// The variables and databases that an app gets before its build.
-#[derive(Default)]
-pub(crate) struct Setup {
-    variables: BTreeMap<String, String>,
-    links: ChangeLinks,
-}
-
-impl Setup {
-    /// Shows what was detected and asks for what is missing, until the form's sender has agreed.
-    pub(crate) async fn agreed(form: &Submitted, source: &Source) -> Answer<Self> {
-        let services = form.send(call::list_services()).await?;
-        let (variables, note) = super::variables::of_app(form)?;
-        let (mut setup, mut fields, mut is_complete) = (Self { variables, ..Self::default() }, Vec::new(), true);
-        for missing in &source.missing_variables {
-            let (name, key) = (&missing.name, format!("review.{}", missing.name));
-            if setup.variables.contains_key(name) {
-                continue;
-            }
-            let (field, value) = (Field::area(&key, name, 1).required(), form.raw(&key));
-            let fitting =
-                services.iter().filter(|one| Some(&one.kind) == missing.service.as_ref()).map(|one| &one.name);
-            match fitting.clone().find(|one| one.as_str() == value.trim()) {
-                Some(service) => setup.links.set.extend(ChangeLinks::attach(service, name.clone()).set),
-                None if value.is_empty() || missing.service.is_some() && !value.contains("://") => is_complete = false,
-                None => drop(setup.variables.insert(name.clone(), value.to_owned())),
-            }
-            fields.push(field.value(value).hint(match (&missing.service, joined(fitting.take(10))) {
-                (None, _) => "The app needs this variable.".to_owned(),
-                (Some(kind), known) if known.is_empty() => {
-                    format!("A URL, or the name of a {kind} database. Create one in another tab first.")
-                }
-                (Some(kind), known) => format!("A URL, or the name of a {kind} database: {known}."),
-            }));
-        }
-        if is_complete && form.is_confirmed() {
-            return Ok(setup);
-        }
-        Err(Submitted::review(html! {
-            dl.facts {
-                (fact("Runtime", &source.runtime))
-                (fact("Detected by", &source.because))
-                @if !source.plan.is_empty() { (fact("Plan", html! { @for line in &source.plan { div { (line) } } })) }
-                (fact("Files", source.files))
-                @for (process, command) in source.processes.iter().filter(|one| !one.1.is_empty()) { (fact(&format!("Process {process}"), html! { code { (command) } })) }
-            }
-            (notices(Tone::Warning, &source.notes))
-            (notices(Tone::Neutral, note))
-            (notices(Tone::Bad, form.is_confirmed().then_some("A variable below is empty, or names no database.")))
-            @for field in fields { (field) }
-        }))
-    }
-
-    pub(crate) async fn stage(self, form: &Submitted, app: &AppName) -> Answer<()> {
-        if !self.variables.is_empty() {
-            form.send(call::change_env(app, &ChangeEnv { set: self.variables, unset: Vec::new(), stage: true }))
-                .await
-                .about("env")?;
-        }
-        if !self.links.set.is_empty() {
-            form.send(call::change_links(app, &ChangeLinks { stage: true, ..self.links })).await?;
-        }
-        // The build is checked against what this controller has applied.
-        form.send(call::show_app(app).linearizable()).await.map(drop)
-    }
-}
-
 pub(crate) async fn store(form: &Submitted, app: &AppName, archive: &Archive) -> Answer<Source> {
-    form.api.upload(call::upload_source(app, &UploadQuery::default()), archive.body()?).await
+    Ok(archive.annotate(form.api.upload(call::upload_source(app, &UploadQuery::default()), archive.body()?).await?))
 }
 
 pub(crate) async fn build(form: &Submitted, app: &AppName, source: &Source) -> Answer<Done> {
@@ -172,7 +104,7 @@ pub(crate) async fn build(form: &Submitted, app: &AppName, source: &Source) -> A
 async fn deploy(form: &Submitted, app: &AppName, archive: &Archive) -> Answer<Done> {
     let source = store(form, app, archive).await?;
     if !source.notes.is_empty() || !source.missing_variables.is_empty() {
-        Setup::agreed(form, &source).await?.stage(form, app).await?;
+        Setup::agreed(form, app, &source).await?.stage(form, app).await?;
     }
     let started = build(form, app, &source).await;
     if source.missing_variables.is_empty() {
@@ -191,7 +123,16 @@ async fn of_upload(mut form: Submitted, Path(app): Path<AppName>, request: Reque
 
 async fn of_image(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     let archive = image(&form)?;
-    if form.text("toml").is_none() && form.send(call::show_data(&app)).await?.volumes.iter().any(|volume| volume.in_use)
+    let stored =
+        form.send(call::show_settings(&app)).await.if_allowed()?.map(|settings| settings.stored).unwrap_or_default();
+    let is_stored = |name: &String| stored.contains_key(&pontoon_model::SettingKey::Volume(name.clone()));
+    if form.text("toml").is_none()
+        && form
+            .send(call::show_data(&app))
+            .await?
+            .volumes
+            .iter()
+            .any(|volume| volume.in_use && !is_stored(&volume.name))
     {
         form.confirm(notices(
             Tone::Warning,

@@ -1,7 +1,9 @@
 //! The list of apps. Each tab of an app is a file of this folder, or of [`super::data`].
 
+pub(crate) mod deleted;
 pub(crate) mod deploy;
 pub(crate) mod domains;
+mod findings;
 pub(crate) mod git;
 pub(crate) mod image;
 mod jobs;
@@ -11,8 +13,11 @@ pub(crate) mod overview;
 pub(crate) mod progress;
 mod pull_requests;
 mod releases;
+mod retry;
 mod scaling;
 pub(crate) mod settings;
+pub(crate) mod setup;
+pub(crate) mod stored_settings;
 mod terminal;
 mod traffic;
 pub(crate) mod variables;
@@ -30,6 +35,7 @@ pub(super) fn routes() -> Routes {
         own,
         deploy::routes(),
         domains::routes(),
+        findings::routes(),
         git::routes(),
         image::routes(),
         pull_requests::routes(),
@@ -39,8 +45,10 @@ pub(super) fn routes() -> Routes {
         overview::routes(),
         progress::routes(),
         releases::routes(),
+        retry::routes(),
         scaling::routes(),
         settings::routes(),
+        stored_settings::routes(),
         terminal::routes(),
         traffic::routes(),
         variables::routes(),
@@ -71,7 +79,12 @@ pub(super) fn list(apps: &[App], domains: &[Domain]) -> Markup {
     list.or(Icon::App, advice).table(&["App", "State", "Project", "Release", "Deployed", "Address"], |app| {
         html! {
             th scope="row" { (ui::app_link(&app.name)) }
-            td { (state(app)) }
+            td {
+                (state(app))
+                @if let Some(build) = app.failed_build {
+                    " " a href={ "/apps/" (app.name) "/builds/" (build.0) } { (badge(Tone::Bad, "last deploy failed")) }
+                }
+            }
             td { (project_of(app)) }
             td { (or_dash(app.live)) @if let Some(commit) = &app.commit { " " code title=(commit.subject) { (commit.short()) } } }
             td { (time_or(app.released_at, "–")) }

@@ -14,7 +14,6 @@ use crate::pages::prelude::*;
 pub(super) fn routes() -> Routes {
     vec![
         ("/apps/{app}/builds/{build}", get(of_build).post(cancel_build)),
-        ("/apps/{app}/builds/{build}/retry", post(retry)),
         ("/apps/{app}/deployments/{deployment}", get(of_deployment).post(cancel_deployment)),
     ]
 }
@@ -61,6 +60,18 @@ async fn show(api: &Api, app: &AppName, build: Option<Build>, deployment: Option
     let beside = beside.into_iter().find(|one| one.release == release && one.state == SideReleaseState::Serving);
     let deploy = Deploy { build, deployment, beside };
     let (tone, outcome) = deploy.outcome();
+    let failed_before = row.failed_build.filter(|failed| {
+        let is_later = deploy.deployment.as_ref().is_some_and(|one| one.id.0 > failed.0);
+        is_later && deploy.build.is_none() && tone == Tone::Good && deploy.beside.is_none()
+    });
+    let outcome = if failed_before.is_some() { "Old code restarted" } else { outcome };
+    let is_newest = release.is_some() && release == row.newest;
+    let findings = if is_newest {
+        super::findings::show(api, app).await?
+    } else {
+        html! {}
+    };
+    let retry = super::retry::draw(api, deploy.build.as_ref()).await?;
     let output = match &deploy.build {
         Some(build) if tone != Tone::Busy || deploy.deployment.is_none() => {
             let log = api.log(call::build_log(app, build.id, &OutputQuery::default()), SHOWN).await;
@@ -72,10 +83,12 @@ async fn show(api: &Api, app: &AppName, build: Option<Build>, deployment: Option
         dl.facts { (fact("State", html! { span #outcome role="status" { (badge(tone, outcome)) } })) (deploy.facts()) }
         (deploy.steps())
         (deploy.reasons())
+        @if let Some(failed) = failed_before { div.actions { (retry_link(app, failed)) } }
         @if tone == Tone::Bad && Tab::Deploy.is_open() {
             div.actions {
-                (ui::offer(Endpoint::ChangeEnv, Tab::Variables.of(app), "Change variables"))
-                (retry_button(deploy.build.as_ref()))
+                @if deploy.build.is_none() {
+                    (ui::offer(Endpoint::ChangeEnv, Tab::Variables.of(app), "Change variables"))
+                }
                 (ui::offer(Endpoint::StartBuild, Tab::Deploy.of(app), "New deploy"))
             }
         }
@@ -89,7 +102,10 @@ async fn show(api: &Api, app: &AppName, build: Option<Build>, deployment: Option
         }
     };
     let summary = card("Deploy").action(deploy.cancel(app)).show(content);
-    Ok(Page::of_app(app, Tab::Releases).state(outcome).busy(tone == Tone::Busy).show(html! { (summary) (output) }))
+    Ok(Page::of_app(app, Tab::Releases)
+        .state(outcome)
+        .busy(tone == Tone::Busy)
+        .show(html! { (summary) (findings) (retry) (output) }))
 }
 
 impl Deploy {
@@ -183,17 +199,8 @@ impl Deploy {
     }
 }
 
-fn retry_button(build: Option<&Build>) -> Markup {
-    html! {
-        @if let Some(Build { app, id, can_retry: true, .. }) = build {
-            (Form::new(Endpoint::RetryBuild, format!("/apps/{app}/builds/{}/retry", id.0), "Retry the deploy"))
-        }
-    }
-}
-
-async fn retry(form: Submitted, Path((app, id)): Numbered) -> Answer<Done> {
-    let build = form.send(call::retry_build(&app, id.parse().map_err(Failure::invalid)?)).await?;
-    done(format!("/apps/{app}/builds/{}", build.id.0), "")
+fn retry_link(app: &AppName, build: pontoon_model::BuildId) -> Markup {
+    ui::offer(Endpoint::RetryBuild, format!("/apps/{app}/builds/{}", build.0), "Fix and retry")
 }
 
 /// The build may have ended while its page asked.
@@ -219,7 +226,8 @@ pub(crate) async fn latest(api: &Api, app: &AppName) -> Markup {
     );
     // A destroyed app still has a page for its data.
     let (build, deployment) = (builds.unwrap_or_default().pop(), deployments.unwrap_or_default().pop());
-    let retry = retry_button(build.as_ref());
+    let failed = build.as_ref().filter(|build| build.can_retry).map(|build| build.id);
+    let retry = failed.map(|id| retry_link(app, id)).unwrap_or_default();
     let build = build.filter(|build| {
         build.state != BuildState::Succeeded && deployment.as_ref().is_none_or(|one| one.id.0 < build.id.0)
     });
@@ -229,6 +237,8 @@ pub(crate) async fn latest(api: &Api, app: &AppName) -> Markup {
     html! {
         @if deploy.build.is_some() || deploy.deployment.is_some() {
             (card("Latest deploy").action(badge(tone, outcome)).action(retry).action(html! { a.button href=(deploy.path(app)) { "Details" } }).show(deploy.reasons()))
+        } @else if failed.is_some() {
+            (card("Latest deploy").action(badge(Tone::Bad, "Failed")).action(retry).show("The old code still serves."))
         }
     }
 }

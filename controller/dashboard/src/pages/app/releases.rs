@@ -62,7 +62,7 @@ fn list(app: &AppName, releases: &[Release], effect: &str) -> Markup {
     };
     let list = List::new("releases", releases, text)
         .or(Icon::Layers, "There are no releases yet. The first deploy makes one.");
-    list.table(&["Release", "Outcome", "Change", "Differs from the one before", "Created", ""], |release| {
+    list.table(&["Release", "Outcome", "Change", "Differs from what was live", "Created", ""], |release| {
         let back = Form::new(Endpoint::Rollback, format!("/apps/{app}/releases/rollback"), "Roll back").hidden("item", release.number);
         let back = back.subject(format!("to {}", release.number)).fields([Field::switch("keep_env", "Keep today's variables", false)]);
         html! {
@@ -81,14 +81,22 @@ fn list(app: &AppName, releases: &[Release], effect: &str) -> Markup {
                     @if release.state == Some(ReleaseState::Replaced) {
                         (back.dialog(format!(
                             "The app gets the code and the variables of {}; its data, database URLs and shared \
-                             variables stay. {effect}",
-                            release.number
+                             variables stay. {} {effect}",
+                            release.number,
+                            variable_changes(release)
                         )))
                     }
                 }
             }
         }
     })
+}
+
+fn variable_changes(release: &Release) -> String {
+    if release.rollback_changes.is_empty() {
+        return "No variable changes.".to_owned();
+    }
+    format!("Unless you keep today's variables, this means: {}.", release.rollback_changes.join("; "))
 }
 
 fn with_data(app: &AppName) -> Markup {

@@ -55,7 +55,13 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         counted(row.ready, "servo"),
         if service.is_none() { format!(", and {} will no longer answer", joined(&row.domains)) } else { String::new() },
     );
+    let stored = if service.is_none() {
+        super::stored_settings::draw(&api, &row).await?
+    } else {
+        html! {}
+    };
     Ok(Page::of_app(&app, Tab::Settings).show(html! {
+        (stored)
         (label_card(Form::new(Endpoint::ChangeLabels, format!("/apps/{app}/labels"), "Change labels"), &row.labels))
         (card("Limits").about("What its developers and its autoscaling may use in all. Empty: no limit.").show(limit))
         (card("Project").about(&format!("It belongs to {}.", super::project_of(&row))).action(project.dialog("The members of its present project lose their access.")).show(""))

@@ -59,7 +59,7 @@ pub(super) fn draw(data: &AppData, hosts: &[Host], is_database: bool, is_lost: b
             .or_none("Any other");
     let moving = action(Endpoint::StartVolumeTask, app, "move", "Move").subject("the volumes").fields([to]);
     let list = List::new("volumes", &data.volumes, |volume| volume.name.clone());
-    let list = list.or(Icon::Archive, "There are no volumes. Declare one under `[volumes]` in `pontoon.toml`.").table(&["Volume", "Host", "Used", ""], |volume| {
+    let list = list.or(Icon::Archive, "There are no volumes. Add one on the Settings tab.").table(&["Volume", "Host", "Used", ""], |volume| {
         let remove = action(Endpoint::RemoveVolume, app, "remove", "Remove").item(&volume.name);
         html! {
             th scope="row" { (volume.name) @if !volume.in_use { " " (badge(Tone::Neutral, "not in use")) } }

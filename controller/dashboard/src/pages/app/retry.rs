@@ -1,0 +1,45 @@
+//! Mends a failed deploy on its own page.
+
+use pontoon_api::builds::settings::DeployedCode;
+use pontoon_api::{Build, ChangeEnv};
+
+use super::{stored_settings, variables};
+use crate::pages::prelude::*;
+
+pub(super) fn routes() -> Routes {
+    vec![("/apps/{app}/builds/{build}/retry", post(retry))]
+}
+
+pub(super) async fn draw(api: &Api, build: Option<&Build>) -> Answer<Markup> {
+    let Some(Build { app, id, .. }) = build.filter(|build| build.can_retry && may(Endpoint::RetryBuild)) else {
+        return Ok(html! {});
+    };
+    let mut form = Form::new(Endpoint::RetryBuild, format!("/apps/{app}/builds/{}/retry", id.0), "Save and retry");
+    if may(Endpoint::ChangeSettings) {
+        let settings = api.send(call::show_settings(app)).await?;
+        let remove = Field::text("remove", "Remove variables").hint("Names, separated by spaces.").wide();
+        form = form.fields([variables::field("Add or change variables", 3), remove]);
+        if settings.unavailable.is_none() {
+            form = form.fields(stored_settings::fields(&settings.stored, stored_settings::used(&settings)));
+        }
+    }
+    Ok(card("Retry").about("Builds and deploys the same source again. Changes are saved for the app.").show(form))
+}
+
+async fn retry(form: Submitted, Path((app, id)): Path<(AppName, String)>) -> Answer<Done> {
+    let id = id.parse().map_err(Failure::invalid)?;
+    let (set, note) = variables::of_app(&form)?;
+    let settings = stored_settings::change(&form, &app, DeployedCode::Nothing).await?;
+    let mut saved = "Nothing was changed.";
+    let unset: Vec<String> = form.words("remove")?;
+    if !set.is_empty() || !unset.is_empty() {
+        form.send(call::change_env(&app, &ChangeEnv { set, unset, stage: true })).await.about("env")?;
+        saved = "The variables are saved for the next deploy.";
+    }
+    if let Some(settings) = settings {
+        form.send(call::change_settings(&app, &settings)).await.leaving(saved)?;
+        saved = "Your changes are saved for the next deploy.";
+    }
+    let build = form.send(call::retry_build(&app, id)).await.leaving(saved)?;
+    done(format!("/apps/{app}/builds/{}", build.id.0), note.unwrap_or_default())
+}

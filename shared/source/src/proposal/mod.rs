@@ -1,0 +1,248 @@
+//! The plan for a new app, which the CLI and the dashboard show and carry out (decision 0067).
+//!
+//! It follows from declared files only: lists of dependencies, the manifest, and `.env.example`.
+
+mod dependencies;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use data_encoding::{BASE64, HEXLOWER};
+use pontoon_api::builds::proposal::{Proposal, ProposedDatabase, SecretFormat};
+use pontoon_api::data::services::{AttachTo, CreateService, Kind};
+use pontoon_api::manifest::{Variable, default_size, initial_scale};
+use pontoon_model::{AppName, InvalidName, Language, Release, SettingKey, Size};
+
+use crate::{Detected, History, Inspection, dotenv, ruby};
+
+/// A kind of database, and its drivers. Of the SQL databases, the first that fits is taken.
+const DRIVERS: [(&str, &str); 4] = [
+    (
+        "postgres",
+        "psycopg psycopg2 psycopg2-binary asyncpg pg8000 django-heroku django-on-heroku pg postgres pg-promise \
+         prisma[postgresql] ext-pdo_pgsql ext-pgsql postgresql quarkus-jdbc-postgresql github.com/lib/pq \
+         github.com/jackc/pgx gorm.io/driver/postgres tokio-postgres sqlx[postgres] diesel[postgres]",
+    ),
+    (
+        "mariadb",
+        "mysqlclient pymysql aiomysql mysql-connector-python flask-mysqldb mysql mysql2 mariadb trilogy prisma[mysql] \
+         ext-pdo_mysql ext-mysqli mysql-connector-j mysql-connector-java quarkus-jdbc-mysql \
+         github.com/go-sql-driver/mysql gorm.io/driver/mysql sqlx[mysql] diesel[mysql]",
+    ),
+    (
+        "mongodb",
+        "pymongo flask-pymongo motor mongoengine mongodb mongoose mongoid mongodb/mongodb go.mongodb.org/mongo-driver",
+    ),
+    (
+        "valkey",
+        "redis django-redis rq ioredis bull bullmq sidekiq github.com/redis/go-redis github.com/go-redis/redis \
+         github.com/gomodule/redigo",
+    ),
+];
+const LARAVEL: &str = "laravel/framework";
+/// Packages that do not work without a secret.
+const SECRETS: [(&str, &str, SecretFormat); 5] = [
+    ("rails", "SECRET_KEY_BASE", SecretFormat::Hex),
+    (LARAVEL, "APP_KEY", SecretFormat::Laravel),
+    ("symfony/framework-bundle", "APP_SECRET", SecretFormat::Hex),
+    ("next-auth", "NEXTAUTH_SECRET", SecretFormat::Hex),
+    ("better-auth", "BETTER_AUTH_SECRET", SecretFormat::Hex),
+];
+/// The variables of an example file for which any random value is right.
+const EXAMPLE_SECRETS: [&str; 7] = [
+    "AUTH_SECRET",
+    "COOKIE_SECRET",
+    "DJANGO_SECRET_KEY",
+    "FLASK_SECRET_KEY",
+    "JWT_SECRET",
+    "SECRET_KEY",
+    "SESSION_SECRET",
+];
+
+struct NewApp<'a> {
+    files: &'a Inspection,
+    detected: &'a Detected,
+    history: &'a History,
+    packages: BTreeSet<String>,
+    example: BTreeMap<String, String>,
+}
+
+/// Leaves out what the app has already.
+pub fn of(files: &Inspection, detected: &Detected, history: &History) -> Proposal {
+    let mut app = NewApp { files, detected, history, packages: BTreeSet::new(), example: BTreeMap::new() };
+    if detected.language != Language::Static && detected.manifest.service.is_none() {
+        let example = files.text(".env.example").or(files.text(".env.sample")).unwrap_or_default();
+        (app.packages, app.example) = (dependencies::of(files), dotenv::parse(example).unwrap_or_default());
+    }
+    let databases = app.databases();
+    let folders = detected.data_folders.iter().flat_map(|folders| folders.iter().chain(&detected.dockerfile_volumes));
+    let generated = detected.manifest.env.iter().filter(|(_, variable)| matches!(variable, Variable::Generate(_)));
+    Proposal {
+        settings: detected.effective.clone(),
+        memory: history.memory.or_else(|| app.declared_memory()).unwrap_or(Size::default().memory),
+        data_folders: folders.filter(|path| !detected.settings.has_mount_at(path)).cloned().collect(),
+        migration: if databases.iter().any(ProposedDatabase::is_sql) { app.migration() } else { None },
+        databases,
+        secrets: app.secrets(),
+        generated: generated.map(|(name, _)| name.clone()).filter(|name| !history.variables.contains(name)).collect(),
+        has_stored_settings: !history.is_below_level_7,
+    }
+}
+
+fn database(kind: Kind, variable: &str, because: String) -> ProposedDatabase {
+    ProposedDatabase { kind: kind.name.into(), variable: variable.into(), because, suffix: kind.name.into() }
+}
+
+impl NewApp<'_> {
+    /// Whether the variable has a value, or its source says how it gets one.
+    fn provides(&self, variable: &str) -> bool {
+        let manifest = &self.detected.manifest;
+        self.history.variables.contains(variable)
+            || manifest.secrets.contains_key(variable)
+            || manifest.env.get(variable).is_some_and(|declared| *declared != Variable::Required)
+    }
+
+    fn declared_memory(&self) -> Option<pontoon_model::MemoryBytes> {
+        let (scale, main) = (&self.detected.manifest.scale, Release::main_of(&self.detected.processes));
+        let own = initial_scale(scale).ok()?.into_iter().find(|one| one.process.as_ref() == main);
+        own.and_then(|own| own.memory).or(default_size(scale).ok()?.memory)
+    }
+
+    /// A source that names its services gets no others.
+    fn databases(&self) -> Vec<ProposedDatabase> {
+        let mut declared = Vec::<ProposedDatabase>::new();
+        for (name, variable) in &self.detected.manifest.env {
+            let Variable::Service(kind) = variable else { continue };
+            let Ok(kind) = Kind::named(kind) else { continue };
+            let mut next = database(kind, name, "its settings ask for it".into());
+            let same_kind = declared.iter().filter(|other| other.kind == next.kind).count();
+            if same_kind > 0 {
+                next.suffix = format!("{}-{}", kind.name, same_kind + 1);
+            }
+            declared.push(next);
+        }
+        if declared.is_empty() {
+            return self.databases_of_packages();
+        }
+        declared.retain(|database| !self.history.variables.contains(&database.variable));
+        declared
+    }
+
+    fn databases_of_packages(&self) -> Vec<ProposedDatabase> {
+        let with_driver = DRIVERS.into_iter().filter_map(|(kind, drivers)| {
+            Some((kind, drivers.split_whitespace().find(|driver| self.packages.contains(*driver))?))
+        });
+        let is_for_mysql = self.example.get("DB_CONNECTION").is_some_and(|kind| kind == "mysql" || kind == "mariadb");
+        let of_laravel =
+            self.packages.contains(LARAVEL).then_some((if is_for_mysql { "mariadb" } else { "postgres" }, LARAVEL));
+        // With an embedded database in production, the other drivers are only options.
+        let is_java = self.files.has_file("pom.xml") || self.detected.builder.name().starts_with("java");
+        let mut has_sql = ruby::sqlite_folder(self.files).is_some() || (is_java && self.packages.contains("h2"));
+        let mut found = Vec::new();
+        for (kind, package) in of_laravel.into_iter().chain(with_driver) {
+            let Ok(kind) = Kind::named(kind) else { continue };
+            let next = database(kind, self.variable_for(kind), format!("it depends on {package}"));
+            if next.is_sql() && has_sql {
+                continue;
+            }
+            has_sql |= next.is_sql();
+            let is_taken = found.iter().any(|other: &ProposedDatabase| other.variable == next.variable);
+            if !is_taken && !self.provides(&next.variable) && !self.provides(kind.variable) {
+                found.push(next);
+            }
+        }
+        found
+    }
+
+    /// The usual one, unless the example file has a URL of this kind under exactly one other name.
+    fn variable_for(&self, kind: Kind) -> &str {
+        let is_of_kind = |url: &str| {
+            let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme.trim_end_matches("+srv"));
+            Kind::named(scheme).is_ok_and(|named| named.name == kind.name)
+        };
+        match Vec::from_iter(self.example.iter().filter(|(_, value)| is_of_kind(value)))[..] {
+            [(name, _)] if !self.example.contains_key(kind.variable) => name,
+            _ => kind.variable,
+        }
+    }
+
+    fn migration(&self) -> Option<String> {
+        // Nothing says where an image has these files, or whether its entrypoint migrates.
+        if self.detected.builder.is_image() || self.detected.effective.contains_key(&SettingKey::Release) {
+            return None;
+        }
+        // Flask apps have a manage.py too.
+        let is_meant = |path: &str| path != "manage.py" || self.packages.contains("django");
+        let has = |path: &str| is_meant(path) && (self.files.has_file(path) || self.files.has_folder(path));
+        crate::migrations::command(&has).map(str::to_owned)
+    }
+
+    fn secrets(&self) -> BTreeMap<String, SecretFormat> {
+        // A variable would hide the key with which the app has encrypted its data so far.
+        let has_credentials = self.files.has_file("config/master.key") || self.provides("RAILS_MASTER_KEY");
+        let has_value = |name: &str| {
+            self.provides(name)
+                || (name == "APP_KEY" && self.files.has_file(".env"))
+                || (name == "SECRET_KEY_BASE" && has_credentials)
+        };
+        let of_packages = SECRETS.into_iter().filter(|(package, ..)| self.packages.contains(*package));
+        let of_example = EXAMPLE_SECRETS.into_iter().filter(|name| self.example.contains_key(*name));
+        let all =
+            of_packages.map(|(_, name, format)| (name, format)).chain(of_example.map(|name| (name, SecretFormat::Hex)));
+        all.filter(|(name, _)| !has_value(name)).map(|(name, format)| (name.to_owned(), format)).collect()
+    }
+}
+
+/// Random values for [`Proposal::secrets`].
+pub fn generate_secrets(proposal: &Proposal) -> BTreeMap<String, String> {
+    let generate = |format: &SecretFormat| match format {
+        SecretFormat::Hex => HEXLOWER.encode(&rand::random::<[u8; 32]>()),
+        SecretFormat::Laravel => format!("base64:{}", BASE64.encode(&rand::random::<[u8; 32]>())),
+    };
+    proposal.secrets.iter().map(|(name, format)| (name.clone(), generate(format))).collect()
+}
+
+/// The request that creates a database and attaches it.
+pub fn creation(database: &ProposedDatabase, app: &AppName) -> Result<CreateService, InvalidName> {
+    Ok(CreateService {
+        kind: Some(database.kind.clone()),
+        attach: Some(AttachTo { app: app.clone(), variable: database.variable.clone(), replace: false }),
+        remove_if_failed: true,
+        ..CreateService::named(database.name(app)?)
+    })
+}
+
+/// For people: pairs of a label and its value.
+pub fn describe(proposal: &Proposal, app: &AppName) -> Result<Vec<(String, String)>, InvalidName> {
+    let mut rows = Vec::from_iter(proposal.settings.iter().map(|(key, one)| (key.to_string(), one.to_string())));
+    let mut add = |label: &str, text: String| rows.push((label.to_owned(), text));
+    let has_volume = proposal.settings.keys().any(|key| matches!(key, SettingKey::Volume(_)));
+    if !proposal.data_folders.is_empty() {
+        add("volume", format!("{} (detected)", proposal.data_folders.join(", ")));
+    } else if !has_volume {
+        add("volume", "none declared".into());
+    }
+    for one in &proposal.databases {
+        add("database", format!("{}, a new {} in {} ({})", one.name(app)?, one.kind, one.variable, one.because));
+    }
+    if proposal.databases.is_empty() {
+        add("database", "none to create".into());
+    }
+    match &proposal.migration {
+        Some(command) if proposal.has_stored_settings => add("release", format!("{command} (for the new database)")),
+        Some(command) => {
+            add(
+                "release",
+                format!("none, as storing one needs feature level 7; add `release: {command}` to a Procfile"),
+            );
+        }
+        None => {}
+    }
+    let secrets = Vec::from_iter(proposal.secrets.keys().chain(&proposal.generated));
+    if !secrets.is_empty() {
+        add("secrets", format!("{} (generated)", crate::listed(&secrets)));
+    }
+    add("memory", proposal.memory.to_string());
+    Ok(rows)
+}

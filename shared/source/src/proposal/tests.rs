@@ -1,0 +1,55 @@
+use super::*;
+use crate::inspect::Files;
+
+fn proposed(files: Files, history: &History) -> Proposal {
+    let files = Inspection::from_files(&[files, &[("Procfile", "web: ./serve")]].concat());
+    of(&files, &crate::detect(&files, history).unwrap(), history)
+}
+
+fn pom(dependencies: &str) -> String {
+    format!("<project><dependencies>{dependencies}</dependencies></project>")
+}
+
+#[test]
+fn databases_follow_from_the_exact_names_of_production_dependencies() {
+    let driver = "<dependency><artifactId>postgresql</artifactId></dependency>";
+    let h2 =
+        |scope| pom(&format!("{driver}<dependency><artifactId>h2</artifactId><scope>{scope}</scope></dependency>"));
+    let (mongoose, postgres) = (("package.json", r#"{"dependencies": {"mongoose": "8"}}"#), "postgres DATABASE_URL");
+    let cases: &[(Files, &str)] = &[
+        (&[("requirements.txt", "psycopg[binary]\nPyMySQL\nredis")], "postgres DATABASE_URL, valkey REDIS_URL"),
+        (&[("requirements.txt", "# psycopg\nfakeredis")], ""),
+        (&[("package.json", r#"{"dependencies": {"@types/pg": "8"}, "devDependencies": {"pg": "8"}}"#)], ""),
+        (&[mongoose, (".env.example", "DB=mongodb://localhost/shop")], "mongodb DB"),
+        (&[mongoose, ("pontoon.toml", "[env]\nMONGODB_URI = 'mongodb://elsewhere'")], ""),
+        (&[mongoose, ("pontoon.toml", "[env]\nA.service = 'redis'\nB.service = 'redis'")], "valkey A, valkey-2 B"),
+        (&[("Gemfile", "group :test do\n gem 'pg'\nend\n# gem 'redis'\ngem 'mysql2'")], "mariadb DATABASE_URL"),
+        (&[("Gemfile", "gem 'pg', group: :production\ngem 'redis', group: :test")], postgres),
+        (&[("go.mod", "module a\nrequire (\n github.com/jackc/pgx/v5 v5.1.0\n)")], postgres),
+        (&[("go.mod", "module a\nrequire github.com/lib/pq v1.0.0 // indirect")], ""),
+        (&[("Cargo.toml", "[package]\nname = 'a'\n[dependencies]\nsqlx.features = ['postgres']")], postgres),
+        (&[("pom.xml", &h2("test"))], postgres),
+        (&[("pom.xml", &h2("runtime"))], ""),
+        (&[("pom.xml", &pom(&format!("<!-- {driver} -->")))], ""),
+    ];
+    for (files, expected) in cases {
+        let found = proposed(files, &History::default()).databases;
+        let found = Vec::from_iter(found.iter().map(|one| format!("{} {}", one.suffix, one.variable)));
+        assert_eq!(found.join(", "), *expected, "{files:?}");
+    }
+}
+
+#[test]
+fn a_second_attempt_proposes_only_what_is_missing() {
+    let example = (".env.example", "SECRET_KEY=\nSTRIPE_SECRET_KEY=");
+    let files = [("requirements.txt", "Django\npsycopg"), ("manage.py", ""), example];
+    let first = proposed(&files, &History::default());
+    assert_eq!(first.migration.as_deref(), Some("python manage.py migrate"));
+    assert_eq!(Vec::from_iter(first.secrets.keys()), ["SECRET_KEY"]);
+    assert_ne!(generate_secrets(&first), generate_secrets(&first));
+    assert!(first.databases[0].name(&"a".repeat(AppName::MAX_LEN).parse().unwrap()).is_ok());
+
+    let variables = ["SECRET_KEY", "DATABASE_URL"].map(String::from).into();
+    let second = proposed(&files, &History { variables, ..History::default() });
+    assert!(second.databases.is_empty() && second.secrets.is_empty() && second.migration.is_none());
+}
