@@ -35,7 +35,7 @@ pub(crate) fn explain(reason: String, output: &[&str], host: &HostName) -> Strin
     {
         format!(
             "builds cannot reach databases and other apps. Move the step that needs one, such as a migration, to the release command: a line \
-             `release: COMMAND` in a file named Procfile ({reason})"
+             `release: COMMAND` in a file named Procfile, or `pontoon settings set release='COMMAND'` ({reason})"
         )
     } else if NO_ANSWER.iter().chain([&REFUSED]).any(shows) {
         format!("host {host} cannot resolve names, as its DNS server does not answer; {check} ({reason})")

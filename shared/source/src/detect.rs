@@ -285,7 +285,7 @@ fn processes(
     // An image has a command of its own, which others may replace.
     if commands.is_empty() || is_image {
         let web = (rules.web)(files, manifest)
-            .map_err(|error| if is_image { error } else { stored::offer_start(error, history) })?;
+            .map_err(|error| if is_image { error } else { stored::offer_start(error, files, history) })?;
         commands.entry(manifest.build.process.clone().unwrap_or_else(ProcessName::web)).or_insert(web.command);
         (because, is_site, build) = (vec![web.because], web.is_site, web.build);
     } else if let Some(web) = web::to_add(rules, files, manifest, &commands, history) {

@@ -95,8 +95,11 @@ pub(crate) fn is_stored(effective: &Effective, key: &SettingKey) -> bool {
 }
 
 /// Continues an error that a start command would mend.
-pub(crate) fn offer_start(error: SourceError, history: &History) -> SourceError {
-    if history.is_below_level_7 {
+pub(crate) fn offer_start(error: SourceError, files: &Inspection, history: &History) -> SourceError {
+    let is_invalid = |text| serde_json::from_str::<serde_json::Value>(text).is_err();
+    // The only program of a Go module needs no command, so something else is wrong.
+    let is_about_module = files.has_file("go.mod") && crate::go::programs(files).len() < 2;
+    if history.is_below_level_7 || is_about_module || files.text("package.json").is_some_and(is_invalid) {
         return error;
     }
     let app = history.app.as_ref().map_or("APP", |app| app.as_str());
@@ -152,6 +155,7 @@ mod tests {
         let why = |files: Files, stored: &[(&str, &str)]| detect(files, stored).unwrap_err().to_string();
         assert!(why(&[PYTHON], &[]).contains("pontoon settings set start="));
         assert!(why(&[("Dockerfile", "FROM a")], &[("build", "make")]).contains("the setting build"));
+        assert!(!why(&[("package.json", "{")], &[]).contains("settings set"));
         let rolling = [("index.html", ""), ("pontoon.toml", "[deploy]\nstrategy = 'rolling'")];
         assert!(why(&rolling, &[("volume.a", "/a")]).contains("the stored settings do not fit"));
         assert!(why(&[("top/requirements.txt", "")], &[("start", "a")]).contains("The folder top"));

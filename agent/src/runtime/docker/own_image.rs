@@ -234,7 +234,8 @@ fn program(image: &ImageConfig, spec: &ServoSpec) -> Result<Program, String> {
     }
     match words.is_empty() {
         true => {
-            Err("the image has no command: add CMD to its Dockerfile, or a Procfile with a line for this process"
+            Err("the image has no command: add CMD to its Dockerfile, or a Procfile with a line for this process, \
+                 or run `pontoon settings set start='COMMAND'`"
                 .into())
         }
         false => Ok(Program { words, port, own_image: true, has_own_port }),

@@ -16,7 +16,7 @@ use pontoon_core::command::NoteUpload;
 use pontoon_core::{State, level};
 use pontoon_model::{AppName, ProcessName};
 use pontoon_model::{CollectMap, Digest};
-use pontoon_source::{Detected, History, Inspection, Prepared};
+use pontoon_source::{Detected, History, Inspection, Prepared, proposal};
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
@@ -172,9 +172,18 @@ async fn accept_with(api: &Api, history: History, dry_run: bool, mut incoming: I
         notes
             .extend(UnkeptFiles::warning(&unkept_files(api, &state).await, app).map(|text| format!("warning: {text}")));
     }
-    notes.extend(detected.notes.iter().map(ToString::to_string));
+    let (files, proposal) = (inspection.files, app.is_none().then(|| proposal::of(&inspection, &detected, &history)));
+    let of_source = match &proposal {
+        Some(proposal) if !proposal.secrets.is_empty() => {
+            // No note should ask for a secret that the plan generates.
+            let planned = History { variables: proposal.secrets.keys().cloned().collect(), ..history.clone() };
+            on_worker(move || Ok(pontoon_source::detect(&inspection, &planned)?.notes)).await?
+        }
+        _ => detected.notes.clone(),
+    };
+    notes.extend(of_source.iter().map(ToString::to_string));
     Ok(Source {
-        proposal: app.is_none().then(|| pontoon_source::proposal::of(&inspection, &detected, &history)),
+        proposal,
         missing_variables: super::variables::missing(
             &detected.manifest,
             app.and_then(|app| state.app(app)).map(AsRef::as_ref),
@@ -182,7 +191,7 @@ async fn accept_with(api: &Api, history: History, dry_run: bool, mut incoming: I
         name: detected.manifest.name.clone(),
         digest: blob.digest,
         size: blob.size.0,
-        files: inspection.files,
+        files,
         language: detected.language,
         runtime: detected.label(),
         plan: detected.plan_lines(),

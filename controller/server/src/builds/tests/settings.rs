@@ -77,3 +77,15 @@ async fn level_6_deploys_as_before_and_names_what_it_lacks() {
     api.ok(TOKEN, call::retry_build(&build.app, build.id)).await;
     assert!(api.ok(TOKEN, call::show_settings(&build.app)).await.unavailable.unwrap().contains("level 7"));
 }
+
+#[tokio::test]
+async fn no_note_asks_for_a_secret_that_the_plan_generates() {
+    let api = new_app().await;
+    let files = archive(&[("requirements.txt", ""), (".env.example", "SECRET_KEY=\nMAIL=")]);
+    let request =
+        http::Request::post("/v1/inspections/source?start=serve").header("authorization", format!("Bearer {TOKEN}"));
+    let source: pontoon_api::Source =
+        serde_json::from_slice(&api.send(request.body(files.into()).unwrap()).await.1).unwrap();
+    assert!(source.proposal.unwrap().secrets.contains_key("SECRET_KEY"));
+    assert!(source.notes.concat().contains("not set: MAIL."), "{:?}", source.notes);
+}
