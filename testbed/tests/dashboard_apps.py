@@ -170,6 +170,7 @@ def preview_and_rollback(visitor: Visitor, folder: str, name: str) -> None:
     visitor.send("Filter", {"Lines that contain": "BROKEN:"})
     visitor.until(f"broken: {MARKUP}", reload=True)
     assert "greeting" not in visitor.text()
+    visitor.page.get_by_text("Servo and time").press("Enter")
     visitor.send("Filter", {"Until (UTC)": "2001-01-01T00:00:01"})
     visitor.sees("Lines found: 0.")
 

@@ -132,7 +132,8 @@ pub(crate) async fn begin(
     let (uri, query) = (request.uri().clone(), Typed::parse(request.uri().query().unwrap_or_default().as_bytes())?);
     let notice = OnceLock::new();
     let visit = Visit { uri, query, account, operations, is_current, done, subject, project, returned, notice };
-    Ok((forget, VISIT.scope(visit.into(), next.run(request)).await).into_response())
+    let page = async { crate::pages::app::deleted::explain(&api, named.app.as_ref(), next.run(request).await).await };
+    Ok((forget, VISIT.scope(visit.into(), page).await).into_response())
 }
 
 /// After one linearizable read, all later reads from this controller are at least as new.
