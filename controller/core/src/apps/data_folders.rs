@@ -74,10 +74,6 @@ pub fn notes(state: &State, wanted: &ReleaseSettings, release: &Release) -> Vec<
             Ok(()) if release.settings.source.is_some() => {
                 format!("To keep them, run `pontoon settings set volume.{name}={path} --app {}`", release.app)
             }
-            Ok(()) if state.feature_level() >= crate::level::FINDINGS => {
-                let setting = format!("volume.{name}={path}");
-                format!("To keep them, with those that it has now, give `pontoon settings set` the setting {setting}")
-            }
             Ok(()) => format!(
                 "To keep them from then on, add {name} = {{ path = {path:?} }} under [volumes] in pontoon.toml. A new volume does not get \
                  the files of a running servo: save them with `pontoon cp` before that deploy, and `pontoon volume import` them after it"
