@@ -1,11 +1,11 @@
-//! Warns before the build of what would make it fail, or would leave an app that does not work. Each warning says what to change.
+//! Warns before the build of what would make it fail, and of what does not show in the running app. Add no rule for
+//! what can be observed: that is a finding (decision 0066).
 
 mod build;
 mod database;
 mod dockerfile;
 pub(crate) mod first_deploy;
 mod old_platform;
-mod packages;
 #[cfg(test)]
 mod tests;
 
@@ -38,19 +38,5 @@ pub(crate) fn notes(
             "JHipster builds for development by default; write command = \"{command}\" under [build] in pontoon.toml"
         )));
     }
-    if commands.values().any(|command| command == "/pontoon/serve-php .") {
-        notes.extend(redirected_folder(files).map(|folder| {
-            Note::protection(format!(
-                "the whole source is served, but index.php only leads to {folder}/. To keep the rest private, write web = \
-                 \"/pontoon/serve-php {folder}\" under [processes] in pontoon.toml"
-            ))
-        }));
-    }
     notes
-}
-
-fn redirected_folder(files: &Inspection) -> Option<&str> {
-    let code = files.text("index.php").filter(|code| code.lines().count() < 20)?;
-    let folder = code.split_once("Location:")?.1.split(['\'', '"']).next()?.trim().trim_matches('/');
-    Some(folder).filter(|folder| !folder.is_empty() && files.has_folder(folder))
 }

@@ -14,9 +14,6 @@ pub(super) fn notes(
     plan: &crate::Plan,
 ) -> Vec<Note> {
     let mut notes = Vec::from_iter(other_dockerfile(files, manifest));
-    if language == "node" {
-        notes.extend(vite_base(files));
-    }
     if language == "go" {
         let is_generated =
             |path: &&str| path.strip_suffix(".templ").is_some_and(|name| !files.has_file(&format!("{name}_templ.go")));
@@ -45,16 +42,6 @@ fn other_server(files: &Inspection, web: &str) -> Option<Note> {
     Some(Note::warning(format!(
         "web runs {web}. If the server is the program {other}, write web = \"bin/{other}\" under [processes] in pontoon.toml"
     )))
-}
-
-fn vite_base(files: &Inspection) -> Option<Note> {
-    let (path, code) = files.texts().find(|(path, _)| path.starts_with("vite.config."))?;
-    let base = code.lines().find_map(|line| line.trim().strip_prefix("base:"))?.trim().trim_end_matches(',');
-    (!["/", "./", ""].contains(&base.trim_matches(['"', '\'']))).then(|| {
-        Note::warning(format!(
-            "{path} has base: {base}. The site is served at /, so its pages are blank unless that is '/'"
-        ))
-    })
 }
 
 /// A project with its own Dockerfile in a folder often needs all that it does.

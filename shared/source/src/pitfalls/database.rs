@@ -56,7 +56,7 @@ fn runs_own_migration(words: &[&str]) -> bool {
 }
 
 /// The first migration that the build reaches through shell scripts and those of package.json, and where it is written.
-pub(super) fn migration(files: &Inspection, manifest: &Manifest, language: &str) -> Option<(String, String)> {
+fn migration(files: &Inspection, manifest: &Manifest, language: &str) -> Option<(String, String)> {
     let scripts = node::scripts(files);
     let of_script = |name: &str| Some((format!("the script {name} of package.json"), scripts.get(name)?.as_str()));
     let of_file = |path: &str| {

@@ -67,22 +67,6 @@ pub(super) fn notes(files: &Inspection, manifest: &Manifest, commands: &Commands
     notes
 }
 
-/// For an image that runs its own command.
-pub(super) fn guessed_port(files: &Inspection, manifest: &Manifest) -> Option<Note> {
-    let path = own_image::path_of(files, manifest);
-    let text = files.text(path)?;
-    let dockerfile = Dockerfile::parse(text).ok().filter(|file| file.base_without_command().is_none())?;
-    let base = dockerfile.all("FROM").pop()?.split_whitespace().next()?;
-    let is_bare = has_no_server(base) || base == "scratch" || base.contains("distroless");
-    let names_port =
-        !dockerfile.all("EXPOSE").is_empty() || text.contains("PORT") || manifest.settings().container.port.is_some();
-    (is_bare && !names_port).then(|| {
-        Note::warning(format!(
-            "{path} has no EXPOSE, so requests go to port 8080, which the app gets as PORT. If it listens on another, add EXPOSE with that"
-        ))
-    })
-}
-
 fn has_no_server(image: &str) -> bool {
     let name = image.trim_start_matches("docker.io/").trim_start_matches("library/");
     WITHOUT_SERVER.contains(&name.split([':', '@']).next().unwrap_or(name))

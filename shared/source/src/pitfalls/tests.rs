@@ -70,12 +70,8 @@ fn settings_for_the_old_platform_are_named_also_with_a_dockerfile() {
 }
 
 #[test]
-fn a_profile_for_development_and_a_source_that_is_served_whole_are_named() {
-    check(&[
-        (&[("pom.xml", ""), (".yo-rc.json", "{}")], "./mvnw -Pprod"),
-        (&[("index.php", "<?php header('Location: p/', true, 301);"), ("p/index.html", "")], "serve-php p"),
-        (&[("index.php", "<?php header('Location: login.php');")], ""),
-    ]);
+fn a_profile_for_development_is_named() {
+    check(&[(&[("pom.xml", ""), (".yo-rc.json", "{}")], "./mvnw -Pprod")]);
 }
 
 #[test]
@@ -113,58 +109,11 @@ fn new_app(variables: &[&str]) -> History {
 }
 
 #[test]
-fn a_new_app_is_told_which_database_its_packages_are_for() {
-    let node = (
-        "package.json",
-        r#"{"scripts": {"start": "x"}, "dependencies": {"pg": "8"}, "devDependencies": {"redis": "4"}}"#,
-    );
-    check_with(
-        &new_app(&[]),
-        &[
-            (&[node], "`pontoon db create postgres shop-db --attach shop` sets DATABASE_URL"),
-            (&[SERVES, ("go.mod", "require github.com/go-sql-driver/mysql v1")], "create mariadb"),
-            (&[SERVES, ("go.mod", "require github.com/lib/pq v1 // indirect")], ""),
-            (&[SERVES, ("Gemfile", "# gem 'redis'\ngem 'mongoid'")], "sets MONGODB_URI"),
-            (&[PYTHON, ("requirements.txt", "Flask-SQLAlchemy==3")], "may need a SQL database"),
-            (&[PYTHON, ("app.py", "U = 'sqlite:///a'\nUPLOAD_FOLDER = 'u'")], "uses SQLite and UPLOAD_FOLDER"),
-            (&[("Dockerfile", "FROM a\nVOLUME /tmp"), ("Gemfile", "gem 'sqlite3'")], "may keep data in files"),
-            (&[PYTHON, ("site/__init__.py", "U = 'sqlite:///a'")], "uses SQLite"),
-            (&[("package.json", r#"{"scripts": {"start": "x", "db:migrate": "y"}}"#)], "release: npm run db:migrate"),
-            (&[node, ("pontoon.toml", "[env]\nDATABASE_URL = { required = true }")], ""),
-        ],
-    );
-    check_with(&new_app(&["DATABASE_URL"]), &[(&[node], "")]);
-    check(&[(&[node], "")]);
-}
-
-#[test]
-fn a_new_app_is_told_of_lost_files_migrations_host_names_and_variables() {
-    let (manage, web) = (("manage.py", ""), ("Procfile", "web: serve"));
-    let migrates = ("Procfile", "web: serve\nrelease: python manage.py migrate");
-    let settings = |code| ("site/settings.py", code);
-    check_with(
-        &new_app(&["DATABASE_URL", "HOSTS"]),
-        &[
-            (&[manage, web], "`release: python manage.py migrate`"),
-            (&[manage, ("Procfile", "web: ./run.sh"), ("run.sh", "./manage.py migrate")], ""),
-            (&[manage, migrates, settings("E = 'django.db.backends.sqlite3'")], "uses SQLite"),
-            (&[manage, migrates, settings("E = 'django.db.backends.sqlite3'\nenv('DATABASE_URL')")], ""),
-            (
-                &[
-                    manage,
-                    migrates,
-                    settings("MEDIA_ROOT = 'm'"),
-                    ("pontoon.toml", "[volumes]\nm = { path = \"/app/m\" }"),
-                ],
-                "",
-            ),
-            (&[manage, migrates, settings("ALLOWED_HOSTS = [\n  '127.0.0.1',\n]\nX = '*'")], "not in ALLOWED_HOSTS"),
-            (&[manage, migrates, settings("ALLOWED_HOSTS = env('NAMES', 'localhost').split()")], "not in NAMES"),
-            (&[manage, migrates, settings("ALLOWED_HOSTS = env('HOSTS').split()")], ""),
-            (&[manage, migrates, settings("ALLOWED_HOSTS = ['*']")], ""),
-            (&[PYTHON, (".env.example", "# A=1\r\nHOSTS=\r\nKEY = x\r\n")], "not set: KEY."),
-        ],
-    );
+fn a_new_app_is_told_of_variables_that_it_lacks() {
+    let example = (".env.example", "# A=1\r\nHOSTS=\r\nKEY = x\r\n");
+    let auth = ("package.json", r#"{"dependencies": {"next-auth": "5"}}"#);
+    check_with(&new_app(&["HOSTS"]), &[(&[PYTHON, example], "not set: KEY."), (&[SERVES, auth], "NEXTAUTH_URL")]);
+    check(&[(&[PYTHON, example], "")]);
 }
 
 #[test]
@@ -188,49 +137,14 @@ fn an_app_one_folder_down_is_named() {
 }
 
 #[test]
-fn a_live_app_is_told_that_it_does_not_read_its_database() {
-    let app =
-        [("manage.py", ""), ("Procfile", "web: serve"), ("settings.py", "E = 'backends.sqlite3'\nenv('DB_NAME')")];
-    let live = |variables| History { live_has_web: Some(true), ..new_app(variables) };
-    check_with(&live(&["DATABASE_URL"]), &[(&app, "does not seem to read DATABASE_URL")]);
-    check_with(&live(&["DATABASE_URL", "DB_NAME"]), &[(&app, "")]);
-    check_with(&live(&[]), &[(&app, "")]);
-}
-
-#[test]
 fn a_build_that_lacks_files_or_makes_the_wrong_thing_is_named() {
     let (module, main) = (("go.mod", "module shop"), ("main.go", "package main"));
     let embeds = ("web/embed.go", "package web\n//go:embed all:dist/* *.html");
-    let site = ("package.json", r#"{"scripts": {"start": "node a.js"}}"#);
     check(&[
         (&[module, main, embeds], "embeds web/dist,"),
         (&[module, main, embeds, ("web/dist/a.js", "")], ""),
         (&[module, main, ("page.templ", "")], "the Go code of page.templ"),
         (&[module, ("cmd/shop/a.go", "package main"), ("cmd/shopd/a.go", "package main")], "web = \"bin/shopd\""),
-        (&[site, ("vite.config.ts", "export default {\n  base: '/docs/',\n}")], "base: '/docs/'"),
-        (&[site, ("vite.config.ts", "  base: './',")], ""),
         (&[PYTHON, ("docker/Dockerfile", "FROM python")], "dockerfile = \"docker/Dockerfile\""),
     ]);
-}
-
-#[test]
-fn a_new_app_is_told_if_its_port_is_a_guess() {
-    let (guessed, named) = (("Dockerfile", "FROM debian\nCMD serve"), ("Dockerfile", "FROM debian\nCMD serve $PORT"));
-    check_with(&new_app(&[]), &[(&[guessed], "go to port 8080"), (&[named], ""), (&[SERVES], "")]);
-}
-
-#[test]
-fn frameworks_that_store_uploads_or_need_their_address_are_named() {
-    let storage = ("config/environments/production.rb", "config.active_storage.service = :local");
-    let auth = ("package.json", r#"{"dependencies": {"next-auth": "5"}}"#);
-    check_with(
-        &new_app(&["DATABASE_URL", "RAILS_ENV", "RAILS_MASTER_KEY"]),
-        &[
-            (&[SERVES, storage, ("db/migrate/1_create_active_storage_tables.rb", "")], "uses Active Storage"),
-            (&[SERVES, storage], ""),
-            (&[SERVES, auth], "NEXTAUTH_URL"),
-            (&[SERVES, ("manage.py", "")], "`release: python manage.py migrate`"),
-            (&[("Dockerfile", "FROM a\nCMD ./start.sh"), ("manage.py", "")], ""),
-        ],
-    );
 }
