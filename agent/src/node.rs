@@ -43,6 +43,7 @@ use crate::observability::usage::Meter;
 use crate::retirement::{self, Retirement};
 use crate::runtime::docker::{DockerRuntime, DockerSettings};
 use crate::runtime::process::ProcessRuntime;
+use crate::runtime::set_aside::Shelf;
 use crate::runtime::{Runtime, RuntimeError};
 use crate::session::Session;
 use crate::traffic::firewall::Firewall;
@@ -207,7 +208,8 @@ async fn run_on(
     let (ended_sender, ended_builds) = mpsc::channel(QUEUE);
     let listen = ListenSettings { listen_ip: config.listen_ip, ports: config.ports.clone() };
     let (silent, silence) = watch::channel(false);
-    let outputs = Outputs { board, builds: wanted_builds, needed, silent };
+    let (observed, observations) = watch::channel(BTreeMap::new());
+    let outputs = Outputs { board, builds: wanted_builds, needed, silent, observed };
     let kept_logs = KeptLogs::new(folders.kept_logs.clone());
     // The other parts stop after the reconciler, so that the controllers still get its last reports.
     let parts_end = CancellationToken::new();
@@ -256,10 +258,17 @@ async fn run_on(
     let (assigned_tags, tags) = watch::channel(Arc::default());
     let (checks, tag_checks) = watch::channel(Vec::new());
     parts.spawn_boxed(image_tags::check(Arc::clone(&runtime), tags, checks, parts_end.clone()));
-    parts.spawn_boxed(
-        Meter { runtime: Arc::clone(&runtime), disks: measured_disks, volumes, lag: lag.subscribe(), tag_checks }
-            .run(usage, parts_end.clone()),
-    );
+    let (shelf, lag) = (Arc::new(Shelf::new(folders.volumes())), lag.subscribe());
+    let meter = Meter {
+        runtime: Arc::clone(&runtime),
+        disks: measured_disks,
+        volumes,
+        lag,
+        tag_checks,
+        observations,
+        shelf: Arc::clone(&shelf),
+    };
+    parts.spawn_boxed(meter.run(usage, parts_end.clone()));
     let firewall = Firewall::new(&config).with(Arc::clone(&runtime));
     let (sources, known_sources) = watch::channel(firewall.remembered());
     let (firewall_report, firewall_reports) = watch::channel(None);
@@ -346,6 +355,7 @@ async fn run_on(
         cluster: config.cluster.clone(),
         build_logs: folders.build_logs,
         kept_logs,
+        shelf,
         runtime,
         blobs,
         controllers,

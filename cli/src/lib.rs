@@ -20,6 +20,7 @@ pub mod context;
 #[cfg(feature = "server")]
 pub mod dev;
 mod error;
+mod findings;
 mod follow;
 mod labels;
 pub mod manifest;

@@ -17,6 +17,7 @@ mod disaster;
 mod drill;
 mod failures;
 mod faults;
+mod findings;
 mod git_sync;
 mod joining;
 mod lab;

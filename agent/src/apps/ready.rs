@@ -164,11 +164,8 @@ impl Check {
             // A gRPC server closes connections that do not start with HTTP/2.
             (Err(NoAnswer::Nothing(_)), false) if self.speaks_http2().await => Health::Good,
             (Err(NoAnswer::Nothing(why)), strict) => {
-                let next = if strict {
-                    ""
-                } else {
-                    "; if the app does not speak HTTP, set [health] type = \"tcp\" in pontoon.toml"
-                };
+                let next =
+                    if strict { "" } else { "; if the app does not speak HTTP, run `pontoon settings set health=tcp`" };
                 Health::Bad(format!("GET {path} {why}{next}"), None)
             }
         }
@@ -373,7 +370,7 @@ mod tests {
         });
         assert_eq!(root(address).once().await, Health::Good);
         let Health::Bad(why, None) = root(answering(b"").await).once().await else { panic!("it said nothing") };
-        assert!(why.starts_with("GET / failed") && why.contains("type = \"tcp\""), "{why}");
+        assert!(why.starts_with("GET / failed") && why.contains("health=tcp"), "{why}");
     }
 
     #[tokio::test]

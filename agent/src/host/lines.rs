@@ -19,6 +19,17 @@ pub(crate) fn last(lines: impl DoubleEndedIterator<Item = LogLine>) -> Vec<Strin
     kept
 }
 
+/// The same, but beginning with an earlier line that names the cause, if a long stack trace has pushed that out.
+pub(crate) fn last_with_cause(mut lines: Vec<LogLine>) -> Vec<String> {
+    let first_kept = lines.len().saturating_sub(Exit::MAX_LINES);
+    let cause = lines.iter().rposition(|line| pontoon_proto::observed::Symptom::in_output(&line.text).is_some());
+    if let Some(cause) = cause.filter(|at| *at < first_kept) {
+        lines.swap(cause, first_kept);
+        lines[first_kept + 1].text = "…".to_owned();
+    }
+    last(lines.into_iter())
+}
+
 fn cut(text: &str, most: usize) -> &str {
     let mut end = text.len().min(most);
     while !text.is_char_boundary(end) {
@@ -36,5 +47,12 @@ mod tests {
         assert_eq!(cut("äö", 3), "ä");
         assert_eq!(clip("text\r\n"), "text");
         assert_eq!(clip(&"x".repeat(MAX_LINE + 1)).len(), MAX_LINE);
+    }
+
+    #[test]
+    fn a_cause_above_a_long_stack_trace_is_kept() {
+        let texts = ["KeyError: 'MAIL_KEY'"].into_iter().chain(["  at main"; 50]);
+        let kept = last_with_cause(texts.map(|text| LogLine { at: None, stderr: true, text: text.into() }).collect());
+        assert_eq!(kept[..3], ["KeyError: 'MAIL_KEY'", "…", "  at main"]);
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod bridge_rule;
 pub(crate) mod capacity;
 pub(crate) mod disk;
+pub(crate) mod folder;
 pub(crate) mod frames;
 pub(crate) mod internal_addresses;
 pub(crate) mod iptables;

@@ -25,6 +25,7 @@ pub(crate) struct Garbage {
     pub(crate) controllers: Arc<Controllers>,
     pub(crate) build_logs: PathBuf,
     pub(crate) kept_logs: KeptLogs,
+    pub(crate) shelf: Arc<crate::runtime::set_aside::Shelf>,
     /// The folder with the uses of build caches.
     pub(crate) caches: PathBuf,
     pub(crate) cluster: String,
@@ -55,6 +56,10 @@ impl Garbage {
                 .and_then(|()| self.kept_logs.collect_garbage());
             if let Err(error) = collected {
                 tracing::warn!(%error, "cannot remove unused files");
+            }
+            let (shelf, now) = (Arc::clone(&self.shelf), pontoon_model::Timestamp(pontoon_kit::clock::unix_millis()));
+            if let Ok(Err(error)) = pontoon_kit::spawn_blocking(move || shelf.remove_expired(now)).await {
+                tracing::warn!(%error, "cannot remove the files that were set aside");
             }
             tokio::select! {
                 () = tokio::time::sleep(INTERVAL) => {}

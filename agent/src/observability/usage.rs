@@ -8,16 +8,22 @@ use std::time::{Duration, Instant};
 
 use nix::sys::statvfs::statvfs;
 use pontoon_model::{CollectMap, CpuMillis, MemoryBytes, Pressure, ServoId};
+use pontoon_proto::observed::Written;
 use pontoon_proto::{HostUsage, ServoUsage, TagCheck, USAGE_EVERY};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::observer::Observations;
 use crate::data::replication::Lag;
 use crate::data::volumes::Sizes;
 use crate::host::machine::{self, Machine};
+use crate::runtime::set_aside::Shelf;
 use crate::runtime::{Runtime, Used};
 
-/// Measures every ten seconds and sends the result.
+/// Between two reports for new observations, so that many servos that start share one.
+const LEAST_PAUSE: Duration = Duration::from_millis(100);
+
+/// Measures every ten seconds and sends the result. New observations are sent at once, since a deploy waits for them.
 pub(crate) struct Meter {
     pub(crate) runtime: Arc<dyn Runtime>,
     /// A folder on each disk that servos and builds write to.
@@ -25,6 +31,8 @@ pub(crate) struct Meter {
     pub(crate) volumes: watch::Receiver<Sizes>,
     pub(crate) lag: watch::Receiver<Lag>,
     pub(crate) tag_checks: watch::Receiver<Vec<TagCheck>>,
+    pub(crate) observations: watch::Receiver<Observations>,
+    pub(crate) shelf: Arc<Shelf>,
 }
 
 /// Counters at one time, which only grow.
@@ -35,37 +43,68 @@ struct Counters {
 
 impl Meter {
     pub(crate) async fn run(self, usage: watch::Sender<HostUsage>, shutdown: CancellationToken) {
+        shutdown.run_until_cancelled(async { tokio::join!(self.measure(&usage), self.pass_on(&usage)) }).await;
+    }
+
+    async fn measure(&self, usage: &watch::Sender<HostUsage>) {
         let mut machine = Machine::new();
         // Begins the first interval.
         machine.cpu();
+        // Only sent if there are observations before the first measurement.
+        usage.send_if_modified(|usage| {
+            *usage = self.of_host(&mut machine);
+            false
+        });
         let mut before = self.read().await;
-        while shutdown.run_until_cancelled(tokio::time::sleep(USAGE_EVERY)).await.is_some() {
+        loop {
+            tokio::time::sleep(USAGE_EVERY).await;
             let now = self.read().await;
-            let (disk_free, disk_total) = fullest(&self.disks);
-            let memory = machine.memory();
-            usage.send_replace(HostUsage {
+            let mut measured = HostUsage {
                 cpu: machine.cpu(),
-                cores: machine::cores(),
-                memory: memory.total.saturating_sub(memory.available),
-                memory_total: memory.total,
-                disk_free,
-                disk_total,
-                pressure: pressure(),
                 servos: servos(&before, &now),
-                volumes: self.volumes.borrow().clone(),
-                lag: self.lag.borrow().clone(),
-                unkept: (now.servos.values())
-                    .filter(|used| !used.unkept.is_empty())
-                    .map(|used| (used.servo, used.unkept.clone()))
-                    .collect(),
                 old_base_images: (now.servos.values())
                     .filter_map(|used| Some((used.servo, used.base_image?)))
                     .filter(|(_, age)| age.is_replaced || age.is_stale())
                     .collect(),
-                tag_checks: self.tag_checks.borrow().clone(),
-            });
+                ..self.of_host(&mut machine)
+            };
+            self.add_observations(&mut measured);
+            usage.send_replace(measured);
             before = now;
         }
+    }
+
+    fn of_host(&self, machine: &mut Machine) -> HostUsage {
+        let ((disk_free, disk_total), memory) = (fullest(&self.disks), machine.memory());
+        HostUsage {
+            cores: machine::cores(),
+            memory: memory.total.saturating_sub(memory.available),
+            memory_total: memory.total,
+            disk_free,
+            disk_total,
+            pressure: pressure(),
+            volumes: self.volumes.borrow().clone(),
+            lag: self.lag.borrow().clone(),
+            tag_checks: self.tag_checks.borrow().clone(),
+            ..HostUsage::default()
+        }
+    }
+
+    async fn pass_on(&self, usage: &watch::Sender<HostUsage>) {
+        let mut observations = self.observations.clone();
+        while observations.changed().await.is_ok() {
+            usage.send_modify(|usage| self.add_observations(usage));
+            tokio::time::sleep(LEAST_PAUSE).await;
+        }
+    }
+
+    fn add_observations(&self, usage: &mut HostUsage) {
+        usage.observed = self.observations.borrow().clone();
+        usage.set_aside = self.shelf.list();
+        let surely_data = |place: &Written| place.database.clone().or(place.has_uploads.then(|| place.path.clone()));
+        let observed = usage.observed.iter();
+        usage.unkept = observed.map(|(id, one)| (*id, one.written.iter().filter_map(surely_data).collect())).collect();
+        usage.unkept.retain(|_, paths| !paths.is_empty());
     }
 
     async fn read(&self) -> Counters {
@@ -141,7 +180,6 @@ mod tests {
             memory: MemoryBytes(7),
             received: Some(received),
             sent: None,
-            unkept: Vec::new(),
             base_image: None,
         };
         let counters = |at, servos: &[Used]| Counters {

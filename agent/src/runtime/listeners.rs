@@ -1,9 +1,9 @@
-//! The TCP addresses that a servo listens on, from `/proc`.
+//! The TCP addresses that a servo listens on and is connected to, from `/proc`.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use nix::unistd::{Pid, getpgid};
 
@@ -51,24 +51,37 @@ fn held_by(first: u32, is_member: &dyn Fn(u32) -> bool) -> Option<Vec<SocketAddr
 }
 
 fn in_namespace_of(pid: u32) -> Option<Vec<Listener>> {
-    let table = |name| fs::read_to_string(format!("/proc/{pid}/net/{name}"));
+    Some(sockets(format!("/proc/{pid}").as_ref())?.lines().filter_map(parse).collect())
+}
+
+/// The other ends of the connections in the network of a process, also of most that were closed within a minute.
+pub(crate) fn peers(process: &Path) -> BTreeSet<IpAddr> {
+    let peer = |row: &str| Some(parse_address(row.split_whitespace().nth(2)?)?.ip());
+    sockets(process).unwrap_or_default().lines().filter_map(peer).collect()
+}
+
+fn sockets(process: &Path) -> Option<String> {
+    let table = |name| fs::read_to_string(process.join("net").join(name));
     // A kernel may lack IPv6.
-    let rows = table("tcp").ok()? + &table("tcp6").unwrap_or_default();
-    Some(rows.lines().filter_map(parse).collect())
+    Some(table("tcp").ok()? + &table("tcp6").unwrap_or_default())
 }
 
 fn parse(row: &str) -> Option<Listener> {
     let [_, local, _, LISTENING, _, _, _, _, _, inode, ..] = Vec::from_iter(row.split_whitespace())[..] else {
         return None;
     };
-    let (ip, port) = local.split_once(':')?;
+    Some(Listener { address: parse_address(local)?, inode: inode.parse().ok()? })
+}
+
+fn parse_address(text: &str) -> Option<SocketAddr> {
+    let (ip, port) = text.split_once(':')?;
     // The kernel prints each 32 bits of an address as a number in its own byte order.
     let word = |at: usize| Some(u32::from_str_radix(ip.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
     let ip = match (0..ip.len()).step_by(8).map(word).collect::<Option<Vec<_>>>()?.as_slice() {
         [only] => IpAddr::from(*only),
         words => IpAddr::from(<[u8; 16]>::try_from(words.as_flattened()).ok()?).to_canonical(),
     };
-    Some(Listener { address: SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?), inode: inode.parse().ok()? })
+    Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
 }
 
 #[cfg(test)]

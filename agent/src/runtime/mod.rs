@@ -4,11 +4,13 @@ pub mod docker;
 pub(crate) mod exec;
 pub mod fake;
 pub(crate) mod lease;
-mod listeners;
+pub(crate) mod listeners;
 pub mod origin;
 mod own_network;
 pub mod process;
+pub(crate) mod set_aside;
 mod shell;
+pub mod written;
 
 pub use own_network::{Openings, OwnNetwork};
 
@@ -169,10 +171,20 @@ pub struct Used {
     /// Bytes over the network, if the runtime counts them.
     pub received: Option<u64>,
     pub sent: Option<u64>,
-    /// Databases and uploads that it has written outside its volumes.
-    pub unkept: Vec<String>,
     /// `None` if it has none of Pontoon's.
     pub base_image: Option<BaseImageAge>,
+}
+
+/// Where a running servo can be observed from its host.
+#[derive(Debug, Default)]
+pub struct Insides {
+    /// The folder in `/proc` of its container's first process.
+    pub process: Option<PathBuf>,
+    /// A file that changes with its output.
+    pub log: Option<PathBuf>,
+    /// Its internal names, with their addresses.
+    pub names: Vec<(String, std::net::Ipv4Addr)>,
+    pub writable: Arc<written::Writable>,
 }
 
 /// A change in the runtime, sent so that the agent does not have to poll.
@@ -290,7 +302,7 @@ pub trait Runtime: Send + Sync + 'static {
     /// Stops a servo with SIGTERM, and with SIGKILL after `grace`. Returns once it has exited.
     fn stop(&self, servo: ServoId, grace: Duration) -> BoxFuture<'_, Result<(), RuntimeError>>;
 
-    /// Removes a servo with all its files, and stops it first if it is still running.
+    /// Removes a servo, and stops it first if it is still running. Its data may be set aside.
     fn remove(&self, servo: ServoId) -> BoxFuture<'_, Result<(), RuntimeError>>;
 
     /// Returns the events from now on, until the receiver is dropped.
@@ -369,6 +381,16 @@ pub trait Runtime: Send + Sync + 'static {
     /// The TCP addresses that a running servo listens on; `None` if they cannot be observed.
     fn listeners(&self, _servo: ServoId) -> BoxFuture<'_, Option<Vec<SocketAddr>>> {
         Box::pin(std::future::ready(None))
+    }
+
+    /// `None` if the servo cannot be observed.
+    fn insides<'a>(&'a self, _spec: &'a ServoSpec) -> BoxFuture<'a, Result<Option<Insides>, RuntimeError>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// Moves files that were set aside into the volumes of a running servo. Each start does that, too.
+    fn fill_volumes<'a>(&'a self, _spec: &'a ServoSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// Freezes all processes of a servo, or lets them continue.

@@ -56,6 +56,25 @@ macro_rules! open_enums {
 }
 
 open_enums! {
+    /// What was observed of an app.
+    FindingCode {
+        WrongAddress = "wrong_address",
+        FileExposed = "file_exposed",
+        MissingVariable = "missing_variable",
+        MissingModule = "missing_module",
+        LocalDatabase = "local_database",
+        MissingTable = "missing_table",
+        DatabaseUnused = "database_unused",
+        DatabaseEmpty = "database_empty",
+        PageFails = "page_fails",
+        HttpsUnnoticed = "https_unnoticed",
+        LocalUrl = "local_url",
+        AssetsFail = "assets_fail",
+        NoVolume = "no_volume",
+        FilesLost = "files_lost",
+        OtherVersions = "other_versions",
+        LowMemory = "low_memory",
+    }
     /// What became of a commit of a connected repository.
     CommitState {
         /// It is from an outsider.

@@ -307,8 +307,11 @@ fn level_5(text: &mut String) {
         6,
     );
     message(text, "AgentDirective::Assignment with walls", &AgentDirective::Assignment(walled));
-    let planned =
-        assignment(self::servo(), BuildSpec { wants_report: true, previous: Some(blob()), ..build_spec() }, 7);
+    let planned = assignment(
+        ServoSpec { keeps_files_for: Some(pontoon_model::AppId(3)), ..self::servo() },
+        BuildSpec { wants_report: true, previous: Some(blob()), ..build_spec() },
+        7,
+    );
     message(text, "AgentDirective::Assignment with a previous bundle", &AgentDirective::Assignment(planned));
     replicated_services(text);
 }

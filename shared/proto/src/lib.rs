@@ -17,6 +17,7 @@ pub mod logs;
 pub mod members;
 pub mod methods;
 pub mod network;
+pub mod observed;
 pub mod peers;
 pub mod raft;
 pub mod requests;

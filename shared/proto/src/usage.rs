@@ -7,6 +7,8 @@ use pontoon_model::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::observed::{Observed, SetAside};
+
 /// How often an agent reports.
 pub const USAGE_EVERY: std::time::Duration = std::time::Duration::from_secs(10);
 
@@ -42,6 +44,10 @@ pub struct HostUsage {
     /// For the deployments here that run an image from a registry.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tag_checks: Vec<TagCheck>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub observed: BTreeMap<ServoId, Observed>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub set_aside: Vec<SetAside>,
 }
 
 /// What a registry has answered about the tag of a deployment's image.

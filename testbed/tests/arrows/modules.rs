@@ -27,7 +27,7 @@ const CLI: &[&[&str]] = &[
     // What commands share.
     &["aws", "backup_target", "passphrase", "labels", "scale", "manifest", "tarball", "pack", "compose", "role"],
     // Talking to a cluster.
-    &["context", "client", "session", "follow", "publisher", "release_ref", "wait", "operation"],
+    &["context", "client", "session", "follow", "publisher", "release_ref", "findings", "wait", "operation"],
     // The features.
     &["verb::access", "verb::observability", "verb::machines", "verb::apps"],
     &["verb::scaling", "verb::builds", "verb::traffic", "verb::data"],

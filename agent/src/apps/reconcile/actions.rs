@@ -23,6 +23,7 @@ impl Reconciler {
             self.tracks.retain(|servo, track| track.phase != Phase::Absent || wanted.contains(servo));
         }
         self.journal_exits();
+        self.observe();
         self.publish();
     }
 

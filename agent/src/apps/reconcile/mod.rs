@@ -2,6 +2,7 @@
 //! and again.
 
 mod actions;
+mod observe;
 mod publish;
 mod silence;
 mod starter;
@@ -117,6 +118,7 @@ pub(crate) struct Outputs {
     pub(crate) needed: watch::Sender<Arc<BTreeSet<Digest>>>,
     /// Whether the runtime does not answer.
     pub(crate) silent: watch::Sender<bool>,
+    pub(crate) observed: watch::Sender<crate::observability::observer::Observations>,
 }
 
 pub(crate) struct Reconciler {

@@ -29,6 +29,8 @@ const STOPS_AT_ONCE: usize = 32;
 const STOP_RETRY: Duration = Duration::from_secs(1);
 /// How long a report may wait for the last lines of output.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
+/// How far before its last lines the cause of an exit is looked for.
+const SEARCHED_LINES: u32 = 200;
 /// How long a report may wait for the addresses that a servo listens on.
 const LISTENERS_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -209,10 +211,10 @@ impl Tasks {
 /// The last lines of a servo's output; empty if they cannot be read in time.
 async fn last_lines(runtime: &dyn Runtime, servo: ServoId) -> Vec<String> {
     use futures_util::StreamExt;
-    let lines = runtime.logs(servo, Some(Exit::MAX_LINES as u32), None, false);
+    let lines = runtime.logs(servo, Some(SEARCHED_LINES), None, false);
     let lines = lines.filter_map(|line| std::future::ready(line.ok())).collect::<Vec<_>>();
     match tokio::time::timeout(LAST_LINES_TIMEOUT, lines).await {
-        Ok(lines) => crate::host::lines::last(lines.into_iter()),
+        Ok(lines) => crate::host::lines::last_with_cause(lines),
         Err(_) => Vec::new(),
     }
 }

@@ -28,6 +28,9 @@ pub(super) struct Track {
     pub(super) report: ServoReport,
     /// Stops the health checks when dropped.
     pub(super) probe: Option<DropGuard>,
+    /// As [`Found::probe`].
+    pub(super) address: Option<std::net::SocketAddr>,
+    pub(super) observing: Option<super::observe::Observing>,
 }
 
 /// Like [`State`], but including servos without a container.
@@ -70,6 +73,8 @@ impl Track {
             running_since: Timestamp(0),
             report,
             probe: None,
+            address: None,
+            observing: None,
         }
     }
 
@@ -103,6 +108,7 @@ impl Track {
         self.attempt += 1;
         self.is_interrupted = false;
         self.running_since = now;
+        self.address = found.probe;
         self.origin = found.origin.clone().or(self.origin.take());
         self.report.limits_enforced = found.limits_enforced;
         self.report.status = ServoStatus::Starting;

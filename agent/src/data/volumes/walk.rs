@@ -4,14 +4,15 @@
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use pontoon_proto::volumes::{Attributes, Raw};
 use rustix::fs::{Mode, OFlags, lgetxattr, llistxattr, openat, readlinkat};
 use rustix::io::Errno;
+
+pub(super) use crate::host::folder::path_of;
 
 /// Each level takes a stack frame and a file descriptor.
 const MAX_DEPTH: usize = 200;
@@ -67,10 +68,6 @@ pub(super) fn extended_attributes(path: &Path) -> Result<Vec<(Raw, Raw)>, Errno>
         Ok((OsStr::from_bytes(name).into(), OsStr::from_bytes(&value[..length]).into()))
     };
     names.into_iter().map(attribute).collect()
-}
-
-pub(super) fn path_of(handle: &File) -> PathBuf {
-    format!("/proc/self/fd/{}", handle.as_raw_fd()).into()
 }
 
 /// A handle that cannot read. Opening a device or a pipe for reading would have effects.

@@ -87,6 +87,9 @@ impl DockerRuntime {
             return Ok(None);
         }
         let fits = self.waiting.lock().get(&servo) == Some(&made_from(launch));
+        if fits {
+            self.move_files_into_volumes(&launch.spec).await?;
+        }
         // Growing a file takes no free space.
         let open = || fs::File::options().write(true).open(self.gate(servo))?.set_len(1);
         // Before asking Docker, which is busy with the old container.

@@ -18,6 +18,7 @@ pub(super) const GROUP: &str = "pontoon.group";
 const DATA_OWNER: &str = "pontoon.data-owner";
 /// Set if it replaces that of the image, as JSON.
 const ENTRYPOINT: &str = "pontoon.entrypoint";
+const KEEPS_FILES_FOR: &str = "pontoon.keeps-files-for";
 const NAMES: &str = "pontoon.names";
 const APP: &str = "pontoon.app";
 const RELEASE: &str = "pontoon.release";
@@ -43,7 +44,12 @@ pub(super) fn of_servo(settings: &DockerSettings, spec: &ServoSpec) -> HashMap<S
     labels.extend(crate::runtime::OwnNetwork::of(spec).map(|network| (GROUP.into(), network.to_string())));
     labels.extend((*spec.data_owner() != spec.app).then(|| (DATA_OWNER.into(), spec.data_owner().to_string())));
     labels.extend(spec.entrypoint.as_ref().map(|words| (ENTRYPOINT.into(), serde_json::json!(words).to_string())));
+    labels.extend(spec.keeps_files_for.map(|app| (KEEPS_FILES_FOR.into(), app.to_string())));
     labels
+}
+
+pub(super) fn keeps_files_for(labels: &HashMap<String, String>) -> Option<pontoon_model::AppId> {
+    labels.get(KEEPS_FILES_FOR)?.parse().ok()
 }
 
 pub(super) fn entrypoint(labels: &HashMap<String, String>) -> Option<Vec<String>> {

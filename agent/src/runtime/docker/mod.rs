@@ -17,6 +17,7 @@ mod host_access;
 mod image;
 mod image_builder;
 mod image_rights;
+mod insides;
 mod labels;
 mod layer_store;
 mod log_gaps;
@@ -38,7 +39,6 @@ mod session;
 mod socket;
 mod tags;
 mod trial;
-mod unkept;
 mod usage;
 mod volumes;
 mod walls;
@@ -61,7 +61,8 @@ use pontoon_proto::LogLine;
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, watch};
 
-use super::{BuildJob, Endpoint, Entered, Entry, Found, Launch, Runtime, RuntimeError, RuntimeEvent, Used};
+use super::set_aside::Shelf;
+use super::{BuildJob, Endpoint, Entered, Entry, Found, Insides, Launch, Runtime, RuntimeError, RuntimeEvent, Used};
 
 /// The API version of Docker 20.10, the oldest supported version.
 const OLDEST_API: ClientVersion = ClientVersion { major_version: 1, minor_version: 41 };
@@ -127,6 +128,8 @@ pub struct DockerRuntime {
     cached_layers: bundle::CachedLayers,
     last_bundles: export::LastBundles,
     waiting: gate::Waiting,
+    containers: insides::Containers,
+    shelf: Arc<Shelf>,
     limits: SupportedLimits,
 }
 
@@ -162,6 +165,8 @@ impl DockerRuntime {
         Ok(Self {
             engine,
             names: names::ContainerNames::new(&settings.cluster),
+            containers: insides::Containers::default(),
+            shelf: Arc::new(Shelf::new(settings.volumes.clone())),
             settings: Arc::new(settings),
             images: image::Images::default(),
             image_builder,
@@ -438,6 +443,14 @@ impl Runtime for DockerRuntime {
 
     fn listeners(&self, servo: ServoId) -> BoxFuture<'_, Option<Vec<std::net::SocketAddr>>> {
         Box::pin(self.listeners_of(servo))
+    }
+
+    fn insides<'a>(&'a self, spec: &'a ServoSpec) -> BoxFuture<'a, Result<Option<Insides>, RuntimeError>> {
+        Box::pin(self.insides_of(spec))
+    }
+
+    fn fill_volumes<'a>(&'a self, spec: &'a ServoSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        Box::pin(self.move_files_into_volumes(spec))
     }
 
     fn set_paused(&self, servo: ServoId, paused: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {

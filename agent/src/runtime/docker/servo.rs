@@ -197,7 +197,15 @@ impl DockerRuntime {
         // As on Heroku, whose Procfiles say `source` and `[[`.
         let words = ["/bin/bash", "-c", &shell::script(&spec.command)].map(String::from).to_vec();
         let image = self.bundle_image(launch).await?;
-        Ok((image, Program { words, port: INSIDE_PORT, own_image: false, has_own_port: spec.container.leaves_port }))
+        Ok((
+            image,
+            Program {
+                words,
+                port: spec.container.port.unwrap_or(INSIDE_PORT),
+                own_image: false,
+                has_own_port: spec.container.leaves_port,
+            },
+        ))
     }
 
     pub(super) async fn create(&self, launch: &Launch) -> Result<Result<(), EngineError>, RuntimeError> {
@@ -241,6 +249,9 @@ impl DockerRuntime {
         self.provide_files(&launch.spec)?;
         self.provide_lease(&launch.spec)?;
         self.enclose_servo(&launch.spec).await?;
+        if !self.is_gate_closed(servo) {
+            self.move_files_into_volumes(&launch.spec).await?;
+        }
         let name = self.servo_name(servo);
         network::start(&self.engine, &self.settings, &name).await.map_err(|error| {
             let why = describe(&error);
@@ -344,6 +355,7 @@ impl DockerRuntime {
     }
 
     pub(super) async fn remove_servo(&self, servo: ServoId) -> Result<(), RuntimeError> {
+        self.set_files_aside(servo).await?;
         self.remove_container(&self.servo_name(servo))
             .await
             .map_err(|error| RuntimeError::Stop { servo, why: describe(&error) })?;

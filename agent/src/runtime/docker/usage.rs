@@ -54,8 +54,8 @@ impl DockerRuntime {
                 continue;
             };
             if let Some(stats) = self.stats(id).await {
-                let (unkept, base_image) = (self.unkept_data(servo).await, run_images.age_in(&container).await);
-                found.push(Used { unkept, base_image, ..of_servo(servo, &stats) });
+                let base_image = run_images.age_in(&container).await;
+                found.push(Used { base_image, ..of_servo(servo, &stats) });
             }
         }
         found
@@ -71,7 +71,6 @@ fn of_servo(servo: ServoId, stats: &ContainerStatsResponse) -> Used {
         memory: stats.memory_stats.as_ref().map(used).unwrap_or_default(),
         received: networks.clone().map(|all| all.filter_map(|network| network.rx_bytes).sum()),
         sent: networks.map(|all| all.filter_map(|network| network.tx_bytes).sum()),
-        unkept: Vec::new(),
         base_image: None,
     }
 }

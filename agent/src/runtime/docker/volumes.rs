@@ -54,8 +54,8 @@ impl DockerRuntime {
                 let why = format!("its volume in {} cannot be created: {error}", folder.display());
                 RuntimeError::Start { servo: spec.id, why }
             };
-            let is_new = !folder.exists()
-                && self.make_volume(&folder, own_image.then_some(image), &inside).await.map_err(failed)?;
+            let is_new =
+                !folder.exists() && self.make_volume(&folder, image, own_image, &inside).await.map_err(failed)?;
             // As in Docker, the first service of a group that has files at its path fills a shared volume.
             if spec.group.is_some() && own_image && !is_new {
                 self.populate_if_empty(&folder, image, &inside).await.map_err(failed)?;
@@ -109,7 +109,7 @@ impl DockerRuntime {
     }
 
     /// Returns false if another servo has just made it.
-    async fn make_volume(&self, folder: &Path, own_image: Option<&str>, inside: &str) -> io::Result<bool> {
+    async fn make_volume(&self, folder: &Path, image: &str, own_image: bool, inside: &str) -> io::Result<bool> {
         // Several servos of the app may start at once.
         let _creating = self.images.creating.lock().await;
         if folder.exists() {
@@ -117,12 +117,14 @@ impl DockerRuntime {
         }
         let new = NewFolder::create(folder)?;
         // An image of the app says who runs its programs, so everybody in the container may write.
-        if own_image.is_some() || chown(new.path(), Some(UID), Some(UID)).is_err() {
+        if own_image || chown(new.path(), Some(UID), Some(UID)).is_err() {
             fs::set_permissions(new.path(), Permissions::from_mode(0o777))?;
         }
-        if let Some(image) = own_image {
+        // An empty volume would hide what the source has there, such as the .htaccess that protects the folder.
+        if own_image || Path::new(inside).starts_with("/app") {
             self.populate(new.path(), image, inside).await?;
         }
+        self.shelf.new_volumes().insert(folder.to_owned());
         new.commit().map(|()| true)
     }
 

@@ -140,6 +140,10 @@ impl ProcessRuntime {
                     .into(),
             });
         }
+        if launch.spec.container.port.is_some() {
+            let why = "it has a fixed port, which only a host with Docker can provide; let it listen on $PORT".into();
+            return Err(RuntimeError::Start { servo, why });
+        }
         // Remove what is left of an interrupted start.
         self.remove_servo(servo).await?;
         let prepare = |why: String| RuntimeError::Prepare { bundle: launch.spec.bundle.digest, why };
@@ -341,6 +345,13 @@ impl Runtime for ProcessRuntime {
         let folder = self.folder(servo);
         let reading = move || super::listeners::of_group(Record::read(&folder).ok()??.pid);
         Box::pin(async { pontoon_kit::spawn_blocking(reading).await.ok()? })
+    }
+
+    fn insides<'a>(
+        &'a self,
+        _: &'a pontoon_model::ServoSpec,
+    ) -> BoxFuture<'a, Result<Option<super::Insides>, RuntimeError>> {
+        Box::pin(std::future::ready(Ok(Some(super::Insides::default()))))
     }
 
     fn usage(&self) -> BoxFuture<'_, Vec<Used>> {

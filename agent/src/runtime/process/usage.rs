@@ -16,15 +16,8 @@ pub(super) fn of_groups(groups: &HashMap<u32, ServoId>) -> Vec<Used> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         let Some((group, cpu)) = parse(&stat) else { continue };
         let Some(servo) = groups.get(&group).copied() else { continue };
-        let empty = Used {
-            servo,
-            unkept: Vec::new(),
-            base_image: None,
-            cpu: Duration::ZERO,
-            memory: MemoryBytes(0),
-            received: None,
-            sent: None,
-        };
+        let empty =
+            Used { servo, base_image: None, cpu: Duration::ZERO, memory: MemoryBytes(0), received: None, sent: None };
         let sum = used.entry(servo).or_insert(empty);
         sum.cpu += cpu;
         sum.memory = sum.memory + resident(&fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default());

@@ -5,6 +5,7 @@ mod cp;
 mod cron;
 pub(crate) mod env;
 pub(crate) mod exec;
+mod finding;
 mod label;
 mod ps;
 mod restart;
@@ -24,6 +25,9 @@ pub enum Command {
     /// Show or change an app's environment variables
     #[command(subcommand)]
     Env(env::Verb),
+    /// List or dismiss what was seen to be wrong with an app
+    #[command(subcommand)]
+    Finding(finding::Verb),
     /// List an app's servos, or show one
     Ps(ps::PsArgs),
     /// Replace an app's servos with new ones of the same release
@@ -49,6 +53,7 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
         match command {
             Command::App(verb) => app::run(session, verb).await,
             Command::Env(verb) => env::run(session, verb).await,
+            Command::Finding(verb) => finding::run(session, verb).await,
             Command::Ps(args) => ps::run(session, &args).await,
             Command::Restart(args) => restart::run(session, args).await,
             Command::Run(args) => return run::run(session, args).await,

@@ -203,6 +203,15 @@ pub struct ProtectApp {
     pub is_protected: bool,
 }
 
+/// Hides a finding of an app, or shows it again.
+#[wire(kind = 259, level = 7)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DismissFinding {
+    pub app: AppName,
+    pub id: String,
+    pub is_dismissed: bool,
+}
+
 /// Restarts an app on the base images that its hosts have renewed. It goes back to the previous ones if its new servos fail.
 #[wire(kind = 286, level = 6)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -186,6 +186,7 @@ fn servo_spec<E>(
             .filter(|_| state.feature_level() >= level::MAINTENANCE)
             .map(|row| row.base_image_of()),
         image_tag: release.settings.image_tag.as_ref().map(|tag| tag.name.clone()),
+        keeps_files_for: state.keeps_files_for(servo),
     };
     if let Some(orders) = spec.member.as_ref().filter(|orders| !orders.standalone) {
         spec.env.insert(ReplicationRow::MEMBER_VARIABLE.to_owned(), orders.member.to_string());

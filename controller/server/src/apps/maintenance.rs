@@ -186,7 +186,8 @@ mod tests {
         let (app, servo) = (state.apps().next().unwrap(), state.servos().next().unwrap().id);
         let old = [(servo, BaseImageAge { days: 8, is_replaced: true })].into();
         assert_eq!(renewable(&state, &old, &[]), [servo].into());
-        let unkept = [UnkeptFiles { servo, app: app.name.clone(), paths: vec!["/app/db.sqlite3".into()] }];
+        let unkept =
+            [UnkeptFiles { servo, app: app.name.clone(), paths: vec!["/app/db.sqlite3".into()], set_aside: true }];
         assert!(renewable(&state, &old, &unkept).is_empty());
         assert_eq!(problem(&state, app, &old, &unkept).unwrap().kind, Kind::RenewalBlocked);
     }

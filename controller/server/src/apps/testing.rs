@@ -4,7 +4,7 @@ use pontoon_core::command::*;
 use pontoon_core::{Command, Entry, KeyedCommand, Reply, State, level};
 use pontoon_model::*;
 
-pub(super) fn apply(state: &mut State, now: Timestamp, command: impl Into<Command>) -> Reply {
+pub(crate) fn apply(state: &mut State, now: Timestamp, command: impl Into<Command>) -> Reply {
     let index = state.index() + 1;
     let commands = vec![KeyedCommand { key: IdempotencyKey(u128::from(index)), command: command.into() }];
     state.apply(index, &Entry { time: now, commands }).remove(0).unwrap()

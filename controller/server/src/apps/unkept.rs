@@ -20,6 +20,11 @@ pub(crate) fn reported(state: &State, reports: &[ReportedUsage]) -> Vec<UnkeptFi
 pub(crate) fn unkept_in(state: &State, usage: &HostUsage) -> impl Iterator<Item = UnkeptFiles> {
     usage.unkept.iter().filter_map(|(id, paths)| {
         let servo = state.servo(*id).filter(|servo| servo.process != ProcessName::run())?;
-        Some(UnkeptFiles { servo: *id, app: servo.app.clone(), paths: paths.clone() })
+        Some(UnkeptFiles {
+            servo: *id,
+            app: servo.app.clone(),
+            paths: paths.clone(),
+            set_aside: state.keeps_files_for(servo).is_some(),
+        })
     })
 }

@@ -36,5 +36,6 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, copier: Copier) {
     runner.add(TargetWatcher(copier.clone()));
     runner.add(backup::unfinished::Sweeper(api.cluster.clone()));
     runner.add(trash::Expiry(api.cluster.clone()));
+    runner.add(volumes::set_aside::SetAsideMover(copier.clone()));
     runner.add(copier);
 }

@@ -5,6 +5,7 @@ pub(crate) mod alerts;
 pub(crate) mod conflicts;
 mod event_rows;
 pub(crate) mod events;
+pub(crate) mod findings;
 pub(crate) mod history;
 pub(crate) mod log_drain;
 pub(crate) mod logs;

@@ -46,6 +46,7 @@ use crate::blobs::{BlobStore, Fetcher, Replicator};
 use crate::history::History;
 use crate::leader::WaitReasons;
 use crate::network::Network;
+use crate::sessions::empty_databases::EmptyDatabases;
 use crate::sessions::requests::RequestStats;
 use crate::sessions::usage::UsageReports;
 use crate::sessions::{ConnectedMachines, Heartbeats, Logs, Tails, Terminals, Tunnels};
@@ -69,6 +70,7 @@ pub struct Api {
 
 /// Values computed from the parts.
 struct Derived {
+    empty_databases: EmptyDatabases,
     /// The token of `token_file`, accepted until it is committed.
     first_token: Option<Arc<ApiToken>>,
 }
@@ -77,7 +79,11 @@ impl Api {
     /// Shares `parts`.
     pub fn new(parts: ApiParts) -> Self {
         let first_token = parts.token.map(auth::first_token);
-        Self { parts: Arc::new((parts, Derived { first_token })) }
+        Self { parts: Arc::new((parts, Derived { first_token, empty_databases: EmptyDatabases::default() })) }
+    }
+
+    pub(crate) fn empty_databases(&self) -> &EmptyDatabases {
+        &self.parts.1.empty_databases
     }
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod command;
 mod connected;
 mod directory;
 mod edge;
+pub(crate) mod empty_databases;
 mod known;
 mod logs;
 mod members;

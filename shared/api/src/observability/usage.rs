@@ -13,23 +13,33 @@ pub struct Usage {
     pub unkept_files: Vec<UnkeptFiles>,
 }
 
-/// Databases and uploads that a servo has written outside its volumes, and that are deleted with it.
+/// Databases and uploads that a servo has written outside its volumes, and that its successor will not have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnkeptFiles {
     pub servo: ServoId,
     pub app: AppName,
     pub paths: Vec<String>,
+    /// Whether its host keeps them for 48 hours after that.
+    #[serde(default)]
+    pub set_aside: bool,
 }
 
 impl UnkeptFiles {
     /// For somebody who replaces the servos of `app`.
     pub fn warning(all: &[Self], app: &AppName) -> Option<String> {
-        let Self { servo, paths, .. } = all.iter().find(|files| files.app == *app)?;
-        Some(format!(
-            "servo {servo} of {app} has written {} outside any volume, and what it has written there is deleted when it is replaced. To keep \
-             it, put its folder in a volume; `pontoon cp` copies files out of a servo that still runs",
-            paths.join(", ")
-        ))
+        let Self { servo, paths, set_aside, .. } = all.iter().find(|files| files.app == *app)?;
+        let fate = match set_aside {
+            true => format!(
+                "its successor starts without that. Up to 2 GiB are set aside for 48 hours; \
+                 `pontoon finding list --app {app}` has the command that puts them into a volume"
+            ),
+            false => {
+                "that is deleted when it is replaced. To keep it, put its folder in a volume; `pontoon cp` copies \
+                      files out of a servo that still runs"
+                    .to_owned()
+            }
+        };
+        Some(format!("servo {servo} of {app} has written {} outside any volume, and {fate}", paths.join(", ")))
     }
 }
 

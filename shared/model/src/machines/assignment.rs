@@ -136,6 +136,9 @@ pub struct ServoSpec {
     /// The tag of its image, whose current digest the host reports.
     #[since(6)]
     pub image_tag: Option<String>,
+    /// The app for which its host sets aside what it has written outside its volumes.
+    #[since(7)]
+    pub keeps_files_for: Option<crate::AppId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -188,6 +191,7 @@ impl ServoSpec {
             arguments: None,
             base_image_of: None,
             image_tag: None,
+            keeps_files_for: None,
             wall: None,
         }
     }

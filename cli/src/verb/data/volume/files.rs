@@ -77,7 +77,7 @@ pub(super) async fn import(session: &Session, args: ImportArgs) -> anyhow::Resul
     let data = client.send(call::show_data(&app)).await?;
     let names: Vec<_> = data.volumes.iter().filter(|volume| volume.in_use).map(|volume| volume.name.as_str()).collect();
     let volume = match (args.volume.as_deref(), &names[..]) {
-        (_, []) => bail!("{app} has no volume; add one to [volumes] in its pontoon.toml, and deploy that first"),
+        (_, []) => bail!("{app} has no volume; add one with `pontoon settings set volume.NAME=/PATH` first"),
         (Some(name), _) if names.contains(&name) => name,
         (None, &[only]) => only,
         _ => {

@@ -20,12 +20,13 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
-    let (row, servos, domains, traffic, effect) = try_join!(
+    let (row, servos, domains, traffic, effect, findings) = try_join!(
         api.send(call::show_app(&app)),
         api.send(call::list_servos(&app)),
         api.send(call::list_domains(&AppQuery::of(&app))),
         api.send(call::show_traffic(&app)),
         super::restart_effect(&api, &app),
+        super::findings::show(&api, &app),
     )?;
     let (usage, requests, status, charts, lines, latest) = tokio::join!(
         api.send(call::show_usage()),
@@ -45,6 +46,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         (super::image::offers(status.image_updates.iter().filter(|other| **other == app)))
         (notices(Tone::Warning, traffic.settings.maintenance.then_some("Maintenance mode is on. It is turned off under Traffic.")))
         (latest)
+        (findings)
         div.card #summary {
             dl.facts {
                 (fact("State", super::state(&row)))
@@ -104,7 +106,7 @@ pub(super) fn actions(Servo { app, id, state, one_off, exit, .. }: &Servo) -> Ma
     let stop = Form::new(Endpoint::EndOneOff, format!("/apps/{app}/servos/stop"), "Stop").item(id);
     html! {
         @if *state == ServoState::Ready { (ui::offer(Endpoint::OpenTerminal, format!("/apps/{app}/servos/{id}/terminal"), "Terminal")) }
-        @if one_off.is_none() { (replace.dialog("Its connections end, and files outside of volumes are lost.")) }
+        @if one_off.is_none() { (replace.dialog("Its connections end, and its successor lacks the files outside volumes.")) }
         @else if exit.is_none() { (stop.ask("Its command is interrupted wherever it is.")) }
     }
 }

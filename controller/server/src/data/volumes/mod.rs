@@ -15,6 +15,7 @@ pub(crate) mod problems;
 mod recovery;
 pub(crate) mod replica;
 mod repository;
+pub(crate) mod set_aside;
 mod streams;
 mod task;
 mod update;

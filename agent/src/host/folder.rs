@@ -1,0 +1,139 @@
+//! An open folder whose content a servo controls. No link in it is followed: the agent is root, and a link could lead
+//! to the files of the host.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Mode, OFlags, openat};
+
+/// Each level of a walk takes a stack frame and a file descriptor.
+const MOST_DEPTH: usize = 64;
+
+pub(crate) struct Folder(File);
+
+impl Folder {
+    /// `path` itself is trusted.
+    pub(crate) fn open(path: impl AsRef<Path>) -> io::Result<Self> {
+        File::open(path).map(Self)
+    }
+
+    /// A path of an entry that stays in this folder, whatever is renamed.
+    pub(crate) fn entry(&self, name: impl AsRef<Path>) -> PathBuf {
+        path_of(&self.0).join(name)
+    }
+
+    pub(crate) fn metadata(&self) -> io::Result<Metadata> {
+        self.0.metadata()
+    }
+
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (OsString, Metadata)> {
+        let listed = fs::read_dir(path_of(&self.0)).into_iter().flatten().flatten();
+        listed.filter_map(|entry| Some((entry.file_name(), entry.metadata().ok()?)))
+    }
+
+    /// An absolute `path` begins at this folder, too.
+    pub(crate) fn below(&self, path: impl AsRef<Path>) -> io::Result<Self> {
+        let mut names = path.as_ref().iter().filter(|name| *name != "/");
+        names.try_fold(Self(self.0.try_clone()?), |folder, name| folder.open_entry(name, OFlags::DIRECTORY).map(Self))
+    }
+
+    fn open_entry(&self, name: &OsStr, flags: OFlags) -> io::Result<File> {
+        if name == ".." {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        Ok(openat(&self.0, name, flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
+    }
+
+    /// A handle that cannot read. Opening a device or a pipe would have effects.
+    fn handle(&self, path: &Path) -> io::Result<File> {
+        self.below(path.parent().unwrap_or(path))?.open_entry(path.file_name().unwrap_or_default(), OFlags::PATH)
+    }
+
+    pub(crate) fn has(&self, path: impl AsRef<Path>) -> bool {
+        self.handle(path.as_ref()).is_ok()
+    }
+
+    /// Opens a regular file for reading.
+    pub(crate) fn file(&self, path: &Path) -> io::Result<File> {
+        let handle = self.handle(path)?;
+        if !handle.metadata()?.is_file() {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        File::open(path_of(&handle))
+    }
+
+    /// Creates what is missing of `path`, for the owner of `like`.
+    pub(crate) fn create_below(&self, path: &Path, like: &Metadata) -> io::Result<Self> {
+        let mut folder = self.below("")?;
+        for name in path.iter().filter(|name| *name != "/") {
+            if folder.has(name) {
+                folder = folder.below(name)?;
+                continue;
+            }
+            fs::create_dir(folder.entry(name))?;
+            folder = folder.below(name)?;
+            copy_rights(like, &folder.0)?;
+        }
+        Ok(folder)
+    }
+
+    /// Copies a file of another folder to `to` in this one, with its owner, mode and time. It appears whole.
+    pub(crate) fn copy_from(&self, other: &Self, from: &Path, to: &Path) -> io::Result<()> {
+        let (mut source, parent) = (other.file(from)?, other.below(from.parent().unwrap_or(from))?);
+        let folder = self.create_below(to.parent().unwrap_or(to), &parent.metadata()?)?;
+        let (mut copy, found) = (tempfile::NamedTempFile::new_in(path_of(&folder.0))?, source.metadata()?);
+        io::copy(&mut source, copy.as_file_mut())?;
+        copy_rights(&found, copy.as_file())?;
+        copy.as_file().set_modified(found.modified()?)?;
+        Ok(copy.persist(folder.entry(to.file_name().unwrap_or_default())).map(drop)?)
+    }
+
+    pub(crate) fn sync_disk(&self) -> io::Result<()> {
+        Ok(rustix::fs::syncfs(&self.0)?)
+    }
+
+    /// The regular files among the first `most` entries, with this folder as `path`. Those of a folder come before
+    /// those below it.
+    pub(crate) fn files(&self, path: &Path, mut most: usize, enters: &dyn Fn(&Path) -> bool) -> Vec<Listed> {
+        let mut found = Vec::new();
+        self.collect(path, &mut most, enters, &mut found);
+        found
+    }
+
+    fn collect(&self, path: &Path, left: &mut usize, enters: &dyn Fn(&Path) -> bool, found: &mut Vec<Listed>) {
+        let mut entries = Vec::from_iter(self.entries().take(*left));
+        *left -= entries.len();
+        entries.sort_by(|(a, of_a), (b, of_b)| (of_a.is_dir(), a).cmp(&(of_b.is_dir(), b)));
+        for (name, metadata) in entries {
+            let path = path.join(&name);
+            if metadata.is_file() {
+                found.push(Listed { path, metadata });
+            } else if metadata.is_dir()
+                && path.iter().count() < MOST_DEPTH
+                && enters(&path)
+                && let Ok(inner) = self.below(name)
+            {
+                inner.collect(&path, left, enters, found);
+            }
+        }
+    }
+}
+
+pub(crate) struct Listed {
+    pub(crate) path: PathBuf,
+    pub(crate) metadata: Metadata,
+}
+
+pub(crate) fn path_of(handle: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", handle.as_raw_fd()).into()
+}
+
+/// Without setuid and setgid.
+fn copy_rights(like: &Metadata, to: &File) -> io::Result<()> {
+    fchown(to, Some(like.uid()), Some(like.gid()))?;
+    to.set_permissions(fs::Permissions::from_mode(like.mode() & 0o777))
+}

@@ -1,0 +1,87 @@
+//! Asks an app for the configuration files and dumps that it has. One is exposed if the answer has its content.
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use futures_util::future::join_all;
+use pontoon_proto::observed::Symptom;
+
+use super::visitor::{Get, Visitor};
+use crate::host::folder::Folder;
+use crate::runtime::Insides;
+use crate::runtime::written::{has_ending, is_database, is_one_of};
+
+const DUMP_ENDINGS: &str = "bak dump sql";
+const SECRET_ENDINGS: &str = "env key p12 pfx";
+const SECRET_NAMES: &str = ".env .env.local .env.production .htpasswd .npmrc credentials.json id_rsa secrets.json";
+/// Files with these endings are settings if they have one of these names. Pages often load JSON on purpose.
+const SETTINGS_ENDINGS: &str = "cfg conf inc ini properties py toml yaml yml";
+const SETTINGS_NAMES: &str = "application config credentials database db docker-compose parameters secrets settings";
+const SKIPPED: &str =
+    ".git .next .venv __pycache__ migrations node_modules proc site-packages sys test tests usr vendor";
+/// What is in these is often served without the folder's name.
+const PUBLIC: &str = "build dist htdocs html public public_html static web www wwwroot";
+const MOST_ENTRIES: usize = 3_000;
+const MOST_DEPTH: usize = 4;
+const MOST_REQUESTS: usize = 12;
+/// How much of a file is compared.
+const COMPARED: usize = 1_024;
+
+pub(super) async fn probe(visitor: &Visitor<'_>, insides: &Insides) -> Vec<Symptom> {
+    let Some(process) = insides.process.clone() else { return Vec::new() };
+    let search = move || Folder::open(process.join("cwd")).map(|source| candidates(&source)).unwrap_or_default();
+    let candidates = pontoon_kit::spawn_blocking(search).await.unwrap_or_default();
+    let checks = Vec::from_iter(candidates.iter().map(|(path, start)| check(visitor, path, start)));
+    join_all(checks).await.into_iter().flatten().collect()
+}
+
+async fn check(visitor: &Visitor<'_>, path: &Path, start: &[u8]) -> Option<Symptom> {
+    let mut url = visitor.home()?;
+    url.set_path(path.to_str()?);
+    let response = visitor.get(Get { url: &url, accept: "*/*", cookies: "", kept: COMPARED }).await?;
+    (response.status() == 200 && response.body() == start).then(|| Symptom::FileExposed { path: url.path().into() })
+}
+
+/// The paths at which private files may be served, each with the start of its file. Databases come first.
+fn candidates(source: &Folder) -> Vec<(PathBuf, Vec<u8>)> {
+    let enters = |path: &Path| path.iter().count() < MOST_DEPTH && !path.iter().any(|name| is_one_of(name, SKIPPED));
+    let mut files = source.files("".as_ref(), MOST_ENTRIES, &enters);
+    files.retain(|file| file.metadata.len() > 0 && is_private(&file.path));
+    files.sort_by_key(|file| (!is_database(&file.path), file.path.iter().count()));
+    let paths = files.iter().flat_map(|file| {
+        let is_public = |folder: &&Path| folder.file_name().is_some_and(|name| is_one_of(name, PUBLIC));
+        let roots = file.path.ancestors().find(is_public).into_iter().chain([Path::new("")]);
+        roots.flat_map(|root| file.path.strip_prefix(root)).map(|served| (&file.path, served))
+    });
+    let with_start = |(path, served): (&PathBuf, &Path)| {
+        let mut start = Vec::new();
+        source.file(path).ok()?.take(COMPARED as u64).read_to_end(&mut start).ok()?;
+        Some((served.to_owned(), start))
+    };
+    paths.filter_map(with_start).take(MOST_REQUESTS).collect()
+}
+
+fn is_private(path: &Path) -> bool {
+    let path = if has_ending(path, "gz zip") { &path.with_extension("") } else { path };
+    let is_settings =
+        has_ending(path, SETTINGS_ENDINGS) && path.file_stem().is_some_and(|stem| is_one_of(stem, SETTINGS_NAMES));
+    let is_secret =
+        has_ending(path, SECRET_ENDINGS) || path.file_name().is_some_and(|name| is_one_of(name, SECRET_NAMES));
+    is_settings || is_secret || has_ending(path, DUMP_ENDINGS) || (is_database(path) && !path.ends_with("Thumbs.db"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::page::tests::serve;
+    use super::*;
+    use crate::runtime::written::tests::folder_with;
+
+    #[tokio::test]
+    async fn a_file_is_exposed_only_if_its_content_is_served() {
+        let process = folder_with("cwd/.env=key cwd/public/old/shop.sql.gz=rows cwd/.env.example=page cwd/a.css=page");
+        let (address, _) = serve(&[("GET /old/shop.sql.gz", "200 X||rows"), ("", "200 X||page")]).await;
+        let insides = Insides { process: Some(process.path().into()), ..Insides::default() };
+        let found = probe(&Visitor::new(address, "shop"), &insides).await;
+        assert_eq!(found, [Symptom::FileExposed { path: "/old/shop.sql.gz".into() }]);
+    }
+}

@@ -1,0 +1,206 @@
+//! Finds the data that a servo has written into its container, where it lasts no longer than the servo.
+//!
+//! `docker diff` compares whole images and answers without a limit, so the container's writable layer is read instead.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use pontoon_model::{Timestamp, VolumeSettings};
+use pontoon_proto::observed::Written;
+
+use crate::host::folder::{Folder, Listed};
+
+const DATABASE_ENDINGS: &str = "aof db db3 duckdb rdb sqlite sqlite3";
+/// Each marks a folder whose files are one database: of PostgreSQL, MongoDB, MySQL, LevelDB and Badger.
+pub(super) const DATABASE_MARKS: &str = "PG_VERSION WiredTiger ibdata1 CURRENT KEYREGISTRY";
+/// SQLite's files beside a database.
+pub(super) const JOURNALS: [&str; 3] = ["-wal", "-shm", "-journal"];
+const UPLOADS: &str = "media upload uploads";
+/// With `UPLOADS`: all that is below such a folder belongs together.
+const DATA_FOLDERS: &str = "data storage files content instance";
+/// Nobody means to keep what is in these.
+const SKIPPED: &str = ".cache .next .npm .pm2 .pontoon .venv __pycache__ _cache cache caches flask_session framework \
+                       log logs node_modules run sessions site-packages staticfiles temp templates_c tmp";
+const SKIPPED_ENDINGS: &str = "cache lock log pid pyc";
+/// A volume in the place of such files would hide those of later releases.
+const CODE_ENDINGS: &str = "cjs css go jar js mjs php prisma py rb sql ts";
+/// Without a first look, a servo is taken to have started within this time.
+const LONGEST_START: Duration = Duration::from_secs(60);
+/// Of a folder, in the search for code.
+const MOST_SIBLINGS: usize = 500;
+
+/// The folders of the host that have what a container writes.
+#[derive(Debug, Default)]
+pub struct Writable {
+    /// Each with its path inside the servo.
+    layers: Vec<(PathBuf, PathBuf)>,
+    created_at: Timestamp,
+    started_at: OnceLock<Timestamp>,
+    /// Remembered, since only a running container shows the files of its image.
+    has_code: Mutex<BTreeMap<PathBuf, bool>>,
+}
+
+impl Writable {
+    pub(super) fn new(layers: Vec<(PathBuf, PathBuf)>, created_at: Timestamp) -> Self {
+        Self { layers, created_at, ..Self::default() }
+    }
+
+    /// What it has written until now it would write again at its next start. That counts only if its name says so.
+    pub(crate) fn has_started(&self, now: Timestamp) {
+        self.started_at.get_or_init(|| now.min(self.created_at.plus(LONGEST_START)));
+    }
+
+    /// The layer that has a path of the servo, and the path within it.
+    pub(super) fn layer_of<'a>(&self, path: &'a Path) -> Option<(Folder, &'a Path)> {
+        let within = self.layers.iter().filter_map(|(layer, inside)| Some((layer, path.strip_prefix(inside).ok()?)));
+        let (layer, path) = within.min_by_key(|(_, path)| path.as_os_str().len())?;
+        Some((Folder::open(layer).ok()?, path))
+    }
+
+    /// Databases come first. `root` has all files of the container, while it runs.
+    pub(crate) fn search(&self, root: Option<&Folder>, most_entries: usize) -> Vec<Written> {
+        let mut places = BTreeMap::<PathBuf, Written>::new();
+        let enters = |path: &Path| !path.iter().any(|name| is_one_of(name, SKIPPED)) || is_in_uploads(path);
+        let layers = self.layers.iter().filter(|(_, inside)| enters(inside));
+        let files =
+            layers.flat_map(|(layer, inside)| Some(Folder::open(layer).ok()?.files(inside, most_entries, &enters)));
+        for Listed { path, metadata } in files.flatten().filter(|file| self.is_data(file)) {
+            let path = without_journal_ending(&path);
+            let known = path.ancestors().find(|above| places.contains_key(*above));
+            let place = known.or_else(|| self.folder_for(&path, root)).unwrap_or(&path);
+            let written = places.entry(place.to_owned()).or_default();
+            (written.path, written.is_loose) = (place.to_string_lossy().into_owned(), place == path);
+            (written.files, written.size.0) = (written.files + 1, written.size.0.saturating_add(metadata.len()));
+            written.has_uploads |= is_in_uploads(&path);
+            if is_database(&path) {
+                written.database.get_or_insert_with(|| path.to_string_lossy().into_owned());
+            }
+        }
+        let mut places = Vec::from_iter(places.into_values());
+        places.sort_by_key(|written| (written.database.is_none(), !written.has_uploads));
+        places
+    }
+
+    fn is_data(&self, Listed { path, metadata }: &Listed) -> bool {
+        if is_database(&without_journal_ending(path)) {
+            return true;
+        }
+        let is_hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+        if is_hidden || metadata.len() == 0 {
+            return false;
+        }
+        let started_at = self.started_at.get().copied().unwrap_or(self.created_at.plus(LONGEST_START));
+        // An upload may keep an older time of modification.
+        let changed_at = metadata.ctime() * 1_000 + metadata.ctime_nsec() / 1_000_000;
+        is_in_uploads(path) || (changed_at >= started_at.0.cast_signed() && !has_ending(path, SKIPPED_ENDINGS))
+    }
+
+    /// The folder above a file that is best made a volume.
+    fn folder_for<'a>(&self, file: &'a Path, root: Option<&Folder>) -> Option<&'a Path> {
+        let above = Vec::from_iter(file.ancestors().skip(1).filter_map(|folder| Some((folder, folder.file_name()?))));
+        let named = above.iter().rev().filter(|(_, name)| is_one_of(name, UPLOADS) || is_one_of(name, DATA_FOLDERS));
+        let lasting = above.iter().find(|(_, name)| !is_generated(name));
+        let candidates = named.chain(lasting).chain(above.first());
+        candidates.map(|(folder, _)| *folder).find(|folder| self.can_be_volume(folder, root))
+    }
+
+    fn can_be_volume(&self, folder: &Path, root: Option<&Folder>) -> bool {
+        let is_allowed = |path: &str| VolumeSettings { path: path.into(), size: None }.check("a").is_ok();
+        if !folder.to_str().is_some_and(is_allowed) {
+            return false;
+        }
+        let mut known = self.has_code.lock().unwrap_or_else(PoisonError::into_inner);
+        if !known.contains_key(folder)
+            && let Some(whole) = root.and_then(|root| root.below(folder).ok())
+        {
+            let is_written = |path: &Path| self.layer_of(path).is_some_and(|(layer, path)| layer.has(path));
+            let mut siblings = whole.entries().take(MOST_SIBLINGS).map(|(name, _)| folder.join(name));
+            known.insert(folder.to_owned(), siblings.any(|path| is_code(&path) && !is_written(&path)));
+        }
+        known.get(folder) != Some(&true)
+    }
+}
+
+/// `words` are separated by spaces.
+pub(crate) fn is_one_of(name: &OsStr, words: &str) -> bool {
+    words.split(' ').any(|word| name == word)
+}
+
+pub(crate) fn has_ending(path: &Path, endings: &str) -> bool {
+    path.extension().is_some_and(|ending| is_one_of(ending, endings))
+}
+
+pub(crate) fn is_database(path: &Path) -> bool {
+    has_ending(path, DATABASE_ENDINGS) || path.file_name().is_some_and(|name| is_one_of(name, DATABASE_MARKS))
+}
+
+/// Not `tmp/uploads`, but `uploads/tmp`.
+fn is_in_uploads(path: &Path) -> bool {
+    let folders = path.parent().into_iter().flatten();
+    folders.take_while(|name| !is_one_of(name, SKIPPED)).any(|name| is_one_of(name, UPLOADS))
+}
+
+/// An `index.php` often only hides the list of a folder.
+fn is_code(path: &Path) -> bool {
+    (has_ending(path, CODE_ENDINGS) && !path.ends_with("index.php")) || path.ends_with("migrations")
+}
+
+/// As in `2026/12`, or the first digits of a hash.
+fn is_generated(name: &OsStr) -> bool {
+    name != "db" && name.as_encoded_bytes().iter().all(|byte| byte.is_ascii_hexdigit() || *byte == b'-')
+}
+
+/// The database, for a file of SQLite's beside it.
+pub(super) fn without_journal_ending(path: &Path) -> PathBuf {
+    let database = JOURNALS.iter().find_map(|ending| path.to_str()?.strip_suffix(ending));
+    database.map_or(path, Path::new).to_owned()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::fs;
+
+    use super::*;
+
+    /// `files` are like `a/b=content c`.
+    pub(crate) fn folder_with(files: &str) -> tempfile::TempDir {
+        let folder = tempfile::tempdir().unwrap();
+        for (path, content) in files.split_whitespace().map(|file| file.split_once('=').unwrap_or((file, "x"))) {
+            fs::create_dir_all(folder.path().join(path).parent().unwrap()).unwrap();
+            fs::write(folder.path().join(path), content).unwrap();
+        }
+        folder
+    }
+
+    fn places(written: &str, image: &str, created_at: u64) -> String {
+        let (layer, root) = (folder_with(written), folder_with(&format!("{written} {image}")));
+        std::os::unix::fs::symlink(root.path(), layer.path().join("link")).unwrap();
+        let writable = Writable::new(vec![(layer.path().into(), "/".into())], Timestamp(created_at));
+        let found = writable.search(Some(&Folder::open(root.path()).unwrap()), 100);
+        Vec::from_iter(found.iter().map(|one| format!("{}{}", one.path, if one.is_loose { "" } else { "/" }))).join(" ")
+    }
+
+    #[test]
+    fn files_are_grouped_by_the_folder_that_can_be_a_volume() {
+        for (written, image, expected) in [
+            ("app/photos/2026/12/a.png app/photos/2027/01/b.png", "", "/app/photos/"),
+            ("app/data/pages/a app/data/users/b.php", "app/data/index.php", "/app/data/"),
+            ("app/a.db app/a.db-wal app/public/uploads/tmp/a.log", "", "/app/a.db /app/public/uploads/"),
+            ("app/prisma/dev.db", "app/prisma/schema.prisma", "/app/prisma/dev.db"),
+            ("app/data/notes/a", "app/data/models.py", "/app/data/notes/"),
+            ("tmp/uploads/a app/cache/a.db app/out.log app/.bash_history etc/hosts=", "", ""),
+        ] {
+            assert_eq!(places(written, image, 0), expected, "{written}");
+        }
+    }
+
+    #[test]
+    fn what_is_written_at_the_start_counts_only_by_its_name() {
+        let now = pontoon_kit::clock::unix_millis();
+        assert_eq!(places("app/dist/a.js srv/pg/PG_VERSION app/media/a", "", now), "/srv/pg/ /app/media/");
+    }
+}

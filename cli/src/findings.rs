@@ -1,0 +1,59 @@
+//! Asks for the findings of an app, and prints them.
+
+use std::time::Duration;
+
+use pontoon_api::apps::findings::{Finding, Findings};
+use pontoon_api::call;
+use pontoon_model::AppName;
+use serde::Serialize;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::client::Client;
+use crate::output;
+
+/// All that findings may add to another command.
+const PATIENCE: Duration = Duration::from_millis(950);
+const POLL: Duration = Duration::from_millis(50);
+
+/// For `-o json`.
+#[derive(Serialize)]
+pub(crate) struct WithFindings<'a, T> {
+    #[serde(flatten)]
+    of: &'a T,
+    findings: &'a [Finding],
+    findings_pending: bool,
+}
+
+pub(crate) fn added_to<'a, T>(of: &'a T, found: &'a Findings) -> WithFindings<'a, T> {
+    WithFindings { of, findings: &found.findings, findings_pending: found.pending }
+}
+
+/// Waits briefly for the first look at new servos. It never fails, since the command has done its work.
+pub(crate) async fn soon(client: &Client, app: &AppName) -> Findings {
+    let (mut found, deadline) = (Findings { pending: true, ..Findings::default() }, Instant::now() + PATIENCE);
+    while let Ok(answer) = timeout_at(deadline, client.send(call::show_findings(app))).await {
+        match answer {
+            Ok(answer) => found = answer,
+            // Released controllers have none.
+            Err(error) => return Findings { pending: !error.is_not_found(), ..found },
+        }
+        if !found.pending || timeout_at(deadline, sleep(POLL)).await.is_err() {
+            break;
+        }
+    }
+    found
+}
+
+pub(crate) fn describe(finding: &Finding) -> String {
+    let [id, evidence, fix] = [&finding.id, &finding.evidence, &finding.fix].map(|text| output::one_line(text));
+    format!("finding {id}\n  seen: {evidence}\n  fix:  {fix}")
+}
+
+/// Each paragraph begins with a line break, so that this can end any text.
+pub(crate) fn paragraphs(app: &AppName, found: &Findings) -> String {
+    let mut text = String::from_iter(found.findings.iter().map(|finding| format!("\n{}", describe(finding))));
+    if found.pending {
+        text += &format!("\nthe app is still being checked; `pontoon finding list --app {app}` will have the result");
+    }
+    text
+}

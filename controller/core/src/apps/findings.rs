@@ -1,0 +1,41 @@
+//! The state's part in findings, which are otherwise made from what agents report (decision 0066).
+
+use pontoon_model::{AppId, Servo};
+
+use super::commands::DismissFinding;
+use crate::level::FINDINGS;
+use crate::outcome::{Outcome, Rejected, Reply};
+use crate::state::State;
+
+const MOST_DISMISSED: usize = 100;
+/// In bytes.
+const LONGEST_ID: usize = 500;
+
+impl State {
+    pub(crate) fn dismiss_finding(
+        &mut self,
+        DismissFinding { app: name, id, is_dismissed }: &DismissFinding,
+    ) -> Outcome {
+        let mut app = self.app_or_reject(name)?;
+        if id.len() > LONGEST_ID {
+            return Err(Rejected::invalid(format!("the id of a finding has at most {LONGEST_ID} bytes")));
+        }
+        app.dismissed.remove(id);
+        app.dismissed.extend(is_dismissed.then(|| id.clone()));
+        if app.dismissed.len() > MOST_DISMISSED {
+            return Err(Rejected::conflict(format!(
+                "{name} has {MOST_DISMISSED} dismissed findings, which is the limit; `pontoon finding restore` one first"
+            )));
+        }
+        self.put_app(app);
+        Ok(Reply::Done)
+    }
+
+    /// See [`pontoon_model::ServoSpec::keeps_files_for`]. What a preview has written must not reach the live app.
+    pub fn keeps_files_for(&self, servo: &Servo) -> Option<AppId> {
+        let (app, settings) = (self.app(&servo.app)?, &self.release(&servo.app, servo.release)?.settings);
+        let is_preview = settings.preview.is_some() && !app.been_live.contains(&servo.release);
+        let has_users_files = servo.one_off.is_none() && settings.service.is_none() && !is_preview;
+        (has_users_files && self.feature_level() >= FINDINGS).then_some(app.id)
+    }
+}

@@ -1,0 +1,43 @@
+//! What was seen to be wrong with an app, on its first page and on those of its deploys.
+
+use pontoon_api::apps::findings::Dismissal;
+
+use crate::pages::prelude::*;
+
+pub(super) fn routes() -> Routes {
+    vec![("/apps/{app}/findings", post(dismiss))]
+}
+
+pub(super) async fn show(api: &Api, app: &AppName) -> Answer<Markup> {
+    let found = api.send(call::show_findings(app)).await?;
+    if found.findings.is_empty() && found.dismissed.is_empty() {
+        return Ok(html! {});
+    }
+    let button = |verb, id: &str, dismissed: bool| {
+        Form::new(Endpoint::DismissFinding, format!("/apps/{app}/findings"), verb)
+            .item(id)
+            .hidden("dismissed", dismissed)
+    };
+    let settings = ui::offer(Endpoint::StartBuild, Tab::Settings.of(app), "Change settings");
+    Ok(card("Findings").about("What Pontoon has seen while the app ran.").action(settings).show(html! {
+        @for finding in &found.findings {
+            (ui::notice(Tone::Warning, html! {
+                p { strong { (message(&finding.evidence)) } " " code { (finding.code) } }
+                p { (message(&finding.fix)) }
+                (button("Dismiss", &finding.id, true))
+            }))
+        }
+        @if !found.dismissed.is_empty() {
+            details {
+                summary { (counted(found.dismissed.len(), "dismissed finding")) }
+                @for id in &found.dismissed { div.actions { code { (id) } (button("Show again", id, false)) } }
+            }
+        }
+    }))
+}
+
+async fn dismiss(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let dismissal = Dismissal { id: form.get("item")?, dismissed: form.get("dismissed")? };
+    form.send(call::dismiss_finding(&app, &dismissal)).await?;
+    done(Tab::Overview.of(&app), if dismissal.dismissed { "Dismissed" } else { "It is shown again" })
+}

@@ -1,0 +1,133 @@
+//! Databases that an app does not use, that have no tables, or that it looks for on localhost.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use pontoon_api::apps::findings::Finding;
+use pontoon_api::states::FindingCode as Code;
+use pontoon_core::State;
+use pontoon_kit::shell::quoted;
+use pontoon_model::{App, AppName};
+use pontoon_proto::observed::DATABASE_PORTS;
+
+use super::{Case, files, finding};
+use crate::rest::Api;
+use crate::sessions::empty_databases::Content;
+
+/// Pools connect at the first query, and a first page may need none.
+const PATIENCE: Duration = Duration::from_mins(10);
+/// Tables show that something has connected, most likely the release command.
+const PATIENCE_WITH_TABLES: Duration = Duration::from_hours(24);
+
+pub(super) struct Attached<'a> {
+    /// Its internal name.
+    pub(super) link: &'a str,
+    pub(super) service: &'a AppName,
+    pub(super) variable: &'a str,
+    pub(super) content: Content,
+}
+
+pub(super) async fn attached<'a>(api: &Api, state: &'a State, app: &App) -> Vec<Attached<'a>> {
+    let links = state.links_of(&app.name).filter_map(|(name, link)| Some((name, &link.app, link.variable.as_ref()?)));
+    let mut asking = Vec::new();
+    for (link, service, variable) in Vec::from_iter(links) {
+        asking.push(async move {
+            let content = match app.live {
+                Some(live) => api.empty_databases().content(&api.terminals, state, service, live.deployment).await,
+                None => Content::Unknown,
+            };
+            Attached { link, service, variable, content }
+        });
+    }
+    join_all(asking).await
+}
+
+pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
+    case.attached.iter().filter_map(|attached| unused(case, attached).or_else(|| empty(case, attached))).collect()
+}
+
+/// For how long no servo has connected to it.
+fn unused_for(case: &Case<'_>, attached: &Attached<'_>) -> Option<Duration> {
+    let of_servo = |servo| {
+        let observed = case.observed(servo).filter(|observed| observed.unused_names.contains(attached.link))?;
+        Some(case.now.since(observed.since?))
+    };
+    case.servos().map(of_servo).min()?
+}
+
+fn own_database<'a>(case: &'a Case<'_>) -> Option<&'a str> {
+    case.all_observed().flat_map(|observed| &observed.written).find_map(|place| place.database.as_deref())
+}
+
+fn unused(case: &Case<'_>, attached: &Attached<'_>) -> Option<Finding> {
+    let (service, time) = (attached.service, unused_for(case, attached)?);
+    let patience = if attached.content == Content::HasTables { PATIENCE_WITH_TABLES } else { PATIENCE };
+    let evidence = match own_database(case) {
+        Some(file) if attached.content != Content::Unknown => {
+            format!("it writes to {file}, and has not connected to {service}")
+        }
+        _ if time >= patience => format!("it has not connected to {service} in {} minutes", time.as_secs() / 60),
+        _ => return None,
+    };
+    Some(finding(Code::DatabaseUnused, service.as_str(), evidence, how_to_use(attached)))
+}
+
+fn empty(case: &Case<'_>, attached: &Attached<'_>) -> Option<Finding> {
+    if attached.content != Content::Empty {
+        return None;
+    }
+    let (mut evidence, mut fix) = (format!("{} has no tables", attached.service), how_to_migrate(case));
+    if unused_for(case, attached).is_some() {
+        evidence += ", and the app has not connected to it yet";
+        fix = format!("{}. {fix}", how_to_use(attached));
+    }
+    Some(finding(Code::DatabaseEmpty, attached.service.as_str(), evidence, fix))
+}
+
+fn how_to_use(Attached { service, variable, .. }: &Attached<'_>) -> String {
+    format!("Check that the app reads ${variable}, or give its own settings the values from `pontoon db url {service}`")
+}
+
+fn how_to_create(case: &Case<'_>, kind: &str) -> String {
+    format!("Create the database with `pontoon db create {kind} {app}-{kind} --attach {app}`", app = case.app.name)
+}
+
+/// For a variable that attaching a database sets.
+pub(super) fn how_to_get(case: &Case<'_>, variable: &str) -> Option<String> {
+    let kinds = [("DATABASE_URL", "postgres"), ("REDIS_URL", "valkey"), ("MONGODB_URI", "mongodb")];
+    let (_, kind) = kinds.into_iter().find(|(name, _)| *name == variable)?;
+    Some(format!(
+        "{}, or set the variable with {}",
+        how_to_create(case, kind),
+        case.command(&format!("env set {variable}=URL"))
+    ))
+}
+
+pub(super) fn on_localhost(case: &Case<'_>, port: u16) -> Option<Finding> {
+    let (_, kind) = DATABASE_PORTS.into_iter().find(|(usual, _)| *usual == port)?;
+    let is_of_kind = |one: &&Attached<'_>| case.state.service(one.service).is_some_and(|service| service.kind == kind);
+    let create = || format!("{}, and let the app read the variable that this sets", how_to_create(case, kind));
+    let fix = case.attached.iter().find(is_of_kind).map_or_else(create, how_to_use);
+    Some(finding(
+        Code::LocalDatabase,
+        kind,
+        format!("it looks for a database on localhost:{port}, where none runs"),
+        fix,
+    ))
+}
+
+pub(super) fn how_to_migrate(case: &Case<'_>) -> String {
+    let known = case.all_observed().find_map(|observed| observed.migrate_command.as_deref());
+    let mut places = case.all_observed().flat_map(|observed| &observed.written);
+    if let Some(place) = places.find(|place| place.database.is_some()) {
+        let volume = files::how_to_keep(case, place, Some(known.unwrap_or("COMMAND")));
+        return format!("The release command creates tables, but those in a file last only in a volume. {volume}");
+    }
+    let set = case.command(&format!("settings set release={}", quoted(known.unwrap_or("COMMAND"))));
+    match (known, case.attached.first()) {
+        (None, Some(Attached { service, .. })) => {
+            format!("Run the app's migrations with {set}, or load its schema with `pontoon db connect {service} <FILE`")
+        }
+        _ => format!("Run the app's migrations before each release: {set}"),
+    }
+}

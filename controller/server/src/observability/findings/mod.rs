@@ -1,0 +1,155 @@
+//! Turns what agents have seen of an app into findings (decision 0066). Nothing of it is stored but the dismissals.
+
+mod databases;
+mod files;
+mod memory;
+mod symptoms;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use axum::extract::State as Context;
+use axum::response::IntoResponse;
+use pontoon_api::apps::findings::{Dismissal, Finding, Findings};
+use pontoon_api::states::FindingCode;
+use pontoon_core::{State, command, level};
+use pontoon_model::{App, AppName, Deployment, Phase, Release, Servo, ServoStatus, Timestamp};
+use pontoon_proto::ReportedUsage;
+use pontoon_proto::observed::{Observed, Symptom};
+
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path, Snapshot};
+use crate::rest::params::find_app;
+use crate::sessions::empty_databases::Content;
+
+pub(crate) async fn show(
+    Context(api): Context<Api>,
+    caller: Caller,
+    Path(app): Path<AppName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<Findings>> {
+    Ok(Json(of_app(&api, &caller, &state, find_app(&state, &app)?).await))
+}
+
+pub(crate) async fn dismiss(
+    Context(api): Context<Api>,
+    caller: Caller,
+    key: Key,
+    Path(app): Path<AppName>,
+    Json(Dismissal { id, dismissed }): Json<Dismissal>,
+) -> ApiResult<impl IntoResponse> {
+    let state = api.cluster.newest_state().await?;
+    let now = of_app(&api, &caller, &state, find_app(&state, &app)?).await;
+    let exists = now.dismissed.contains(&id) || now.findings.iter().any(|finding| finding.id == id);
+    if !exists && !key.is_answered(&state) {
+        let next_step = format!("`pontoon finding list --app {app}` has the ids");
+        return Err(ApiError::invalid(format!("{app} has no finding {id:.200}; {next_step}")));
+    }
+    api.cluster.change(key, command::DismissFinding { app, id, is_dismissed: dismissed }).await
+}
+
+async fn of_app(api: &Api, caller: &Caller, state: &State, app: &App) -> Findings {
+    // A database prints the errors of its clients.
+    if state.service(&app.name).is_some() {
+        return Findings::default();
+    }
+    let attached = databases::attached(api, state, app).await;
+    let reports = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
+    let (now, shows_commands) = (api.cluster.feed.now(), caller.can_read_commands(&app.name));
+    Case { state, app, reports: &reports, attached: &attached, now, shows_commands }.findings()
+}
+
+/// All that is known of one app.
+struct Case<'a> {
+    state: &'a State,
+    app: &'a App,
+    reports: &'a [ReportedUsage],
+    attached: &'a [databases::Attached<'a>],
+    now: Timestamp,
+    /// Whether the reader may see the app's commands.
+    shows_commands: bool,
+}
+
+impl Case<'_> {
+    fn findings(&self) -> Findings {
+        let live = self.servos().flat_map(|servo| self.symptoms_of(servo));
+        let mut findings = symptoms::findings(self, &live.collect());
+        if let Some(deployment) = self.other_deployment() {
+            let of_release =
+                |one: Finding| Finding { evidence: format!("{}: {}", deployment.release, one.evidence), ..one };
+            findings
+                .extend(symptoms::findings(self, &self.symptoms_of_deployment(deployment)).into_iter().map(of_release));
+        }
+        findings.extend([databases::findings(self), files::findings(self), memory::findings(self)].concat());
+        findings.retain(|finding| !self.app.dismissed.contains(&finding.id));
+        findings.sort_by(|a, b| (&a.code, &a.id).cmp(&(&b.code, &b.id)));
+        findings.dedup_by(|a, b| a.id == b.id);
+        let pending = self.servos().any(|servo| self.awaits_first_look(servo))
+            || self.attached.iter().any(|one| one.content == Content::Pending);
+        Findings { findings, dismissed: self.app.dismissed.iter().cloned().collect(), pending }
+    }
+
+    /// Those of the live release.
+    fn servos(&self) -> impl Iterator<Item = &Servo> {
+        let live = self.app.live.map(|live| live.deployment);
+        let all = self.state.servos_of(&self.app.name).map(|servo| &**servo);
+        all.filter(move |servo| Some(servo.deployment) == live && servo.one_off.is_none() && servo.desired.is_run())
+    }
+
+    fn release(&self) -> Option<&Release> {
+        self.state.live_release(&self.app.name).map(|release| &**release)
+    }
+
+    fn observed(&self, servo: &Servo) -> Option<&Observed> {
+        self.reports.iter().find(|report| report.host == servo.host)?.usage.observed.get(&servo.id)
+    }
+
+    fn all_observed(&self) -> impl Iterator<Item = &Observed> {
+        self.servos().filter_map(|servo| self.observed(servo))
+    }
+
+    fn awaits_first_look(&self, servo: &Servo) -> bool {
+        let can_look = self.state.host(&servo.host).is_some_and(|host| host.facts.level >= level::FINDINGS);
+        can_look && servo.status.is_up() && self.observed(servo).is_none_or(|observed| observed.since.is_none())
+    }
+
+    fn symptoms_of(&self, servo: &Servo) -> Vec<Symptom> {
+        let exit = match &servo.status {
+            ServoStatus::Exited(exit) => Some(exit),
+            ServoStatus::Starting => servo.last_exit.as_ref(),
+            _ => None,
+        };
+        let printed = exit.into_iter().flat_map(|exit| &exit.last_lines).filter_map(|line| Symptom::in_output(line));
+        self.observed(servo).into_iter().flat_map(|observed| observed.symptoms.clone()).chain(printed).collect()
+    }
+
+    /// The newest one, if that is starting or has failed.
+    fn other_deployment(&self) -> Option<&Deployment> {
+        let newest = self.state.deployments().rfind(|deployment| deployment.app == self.app.name)?;
+        self.app.live.is_none_or(|live| live.deployment != newest.id).then_some(&**newest)
+    }
+
+    fn symptoms_of_deployment(&self, deployment: &Deployment) -> BTreeSet<Symptom> {
+        let observed = self.reports.iter().flat_map(|report| report.usage.observed.values());
+        let own = observed.filter(|observed| observed.deployment == deployment.id);
+        let mut symptoms = BTreeSet::from_iter(own.flat_map(|observed| observed.symptoms.clone()));
+        if let Phase::Failed { last_lines, .. } = &deployment.phase {
+            symptoms.extend(last_lines.iter().filter_map(|line| Symptom::in_output(line)));
+        }
+        symptoms
+    }
+
+    /// A command for this app, as it stands in a text.
+    fn command(&self, words: &str) -> String {
+        format!("`pontoon {words} --app {}`", self.app.name)
+    }
+}
+
+/// `subject` is empty if an app has at most one finding with this code.
+fn finding(code: FindingCode, subject: &str, evidence: String, fix: String) -> Finding {
+    let id = if subject.is_empty() { code.to_string() } else { format!("{code}:{subject}") };
+    Finding { id, code, evidence, fix }
+}

@@ -1,0 +1,135 @@
+//! The words for what an agent has seen in a servo's sockets, pages and output.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use pontoon_api::apps::findings::Finding;
+use pontoon_api::states::FindingCode as Code;
+use pontoon_kit::shell::quoted;
+use pontoon_proto::observed::{SetAside, Symptom};
+
+use super::{Case, databases, finding};
+
+const TRUST_THE_PROXY: &str = "Pontoon ends HTTPS before the app. Make the app trust the header X-Forwarded-Proto \
+    (Django: SECURE_PROXY_SSL_HEADER, Flask: ProxyFix, Express: trust proxy), or set its public URL with https://";
+const MOST_LISTED: usize = 4;
+
+pub(super) fn findings(case: &Case<'_>, symptoms: &BTreeSet<Symptom>) -> Vec<Finding> {
+    symptoms.iter().filter_map(|symptom| describe(case, symptom)).chain(assets(case, symptoms)).collect()
+}
+
+fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
+    let https = |evidence| finding(Code::HttpsUnnoticed, "", evidence, TRUST_THE_PROXY.into());
+    let missing = |code, kind, name: &str, fix| {
+        finding(code, name, format!("its output says that the {kind} {name} is missing"), fix)
+    };
+    Some(match symptom {
+        Symptom::ListensElsewhere { port, addresses } => wrong_address(case, *port, addresses),
+        Symptom::PageFails { path, status } => page(case, path, *status),
+        Symptom::RedirectLoop { path } => https(format!("over HTTPS, {path} redirects without end")),
+        Symptom::InsecureUrl { url } => https(format!("over HTTPS, its first page uses {url}, which browsers block")),
+        Symptom::OriginRefused => https("its output says that it has refused a form from an HTTPS page".into()),
+        Symptom::LocalUrl { url } => {
+            let set = case.command("env set NAME=URL");
+            let fix = format!(
+                "Give the app its public URL, in its settings or with {set}. Its host name is in $PONTOON_DOMAIN"
+            );
+            finding(Code::LocalUrl, "", format!("its first page leads to {url}, which visitors cannot reach"), fix)
+        }
+        Symptom::FileExposed { path } => {
+            let fix = "Move the file out of the folder that is served, or name it in .pontoonignore if the app does \
+                       not need it. Change any password that it has";
+            finding(Code::FileExposed, path, format!("every visitor can download {path}"), fix.into())
+        }
+        Symptom::LocalDatabase { port } => databases::on_localhost(case, *port)?,
+        Symptom::MissingModule { name } => {
+            let set = case.command("settings set build=COMMAND start=COMMAND");
+            let fix = format!(
+                "If it comes from a package, add that to the app's dependencies for production, and deploy again. If \
+                 it is the app's own, check what builds and starts the app: {set}"
+            );
+            missing(Code::MissingModule, "module", name, fix)
+        }
+        Symptom::MissingProgram { name } => {
+            let set = case.command("settings set start=COMMAND");
+            let fix = format!(
+                "Add it to the app's dependencies for production, or Debian's package to a file named Aptfile. Or \
+                 start the app without it: {set}"
+            );
+            missing(Code::MissingModule, "program", name, fix)
+        }
+        Symptom::MissingTable { name } => {
+            let evidence = format!("its output says that the table {name} is missing");
+            finding(Code::MissingTable, "", evidence, databases::how_to_migrate(case))
+        }
+        Symptom::MissingVariable { name } if case.app.env.contains_key(name) => return None,
+        Symptom::MissingVariable { name } => {
+            let set = || format!("Set it with {}", case.command(&format!("env set {name}=VALUE")));
+            missing(Code::MissingVariable, "variable", name, databases::how_to_get(case, name).unwrap_or_else(set))
+        }
+        Symptom::OtherVersions { volume } => {
+            let folder = format!("{volume}/{}", SetAside::OTHER_VERSIONS);
+            let evidence =
+                format!("earlier servos had other versions of some files in {volume}; these are in {folder}");
+            let list = format!("`pontoon exec --app {} -- ls -lR {}`", case.app.name, quoted(&folder));
+            let fix = format!("See them with {list}. Move those that you want into place, and delete that folder");
+            finding(Code::OtherVersions, volume, evidence, fix)
+        }
+        Symptom::AssetMissing { .. } | Symptom::AssetOfWrongType { .. } | Symptom::Unknown => return None,
+    })
+}
+
+fn wrong_address(case: &Case<'_>, port: u16, addresses: &BTreeSet<SocketAddr>) -> Finding {
+    let start = format!(
+        "Make it listen on 0.0.0.0 and $PORT, in its settings or with {}",
+        case.command("settings set start=COMMAND")
+    );
+    let fix = match addresses.iter().find(|address| !address.ip().is_loopback()) {
+        Some(open) => {
+            format!("{start}. Or send requests there: {}", case.command(&format!("settings set port={}", open.port())))
+        }
+        None => start,
+    };
+    let own = listed(addresses.iter().map(ToString::to_string).collect());
+    finding(Code::WrongAddress, "", format!("it listens on {own}, but requests arrive at 0.0.0.0:{port}"), fix)
+}
+
+fn page(case: &Case<'_>, path: &str, status: u16) -> Finding {
+    let fix = match status {
+        400 => "Add the app's host name to those that it allows, such as ALLOWED_HOSTS in Django. It gets that name \
+                as $PONTOON_DOMAIN"
+            .to_owned(),
+        ..500 => format!(
+            "Check with {} that the right program is built and started. If the app has no page there, name one that \
+             it has: {}",
+            case.command("settings list"),
+            case.command("settings set health=/PATH")
+        ),
+        _ => format!("Mend any finding above first; {} shows what the app says", case.command("logs")),
+    };
+    finding(Code::PageFails, &status.to_string(), format!("its first page, {path}, answers {status}"), fix)
+}
+
+fn assets(case: &Case<'_>, symptoms: &BTreeSet<Symptom>) -> Option<Finding> {
+    let failed = Vec::from_iter(symptoms.iter().filter_map(|symptom| match symptom {
+        Symptom::AssetMissing { path, status } => Some(format!("{path} ({status})")),
+        Symptom::AssetOfWrongType { path, content_type } => Some(format!("{path} (comes as {content_type:?})")),
+        _ => None,
+    }));
+    if failed.is_empty() {
+        return None;
+    }
+    let fix = format!(
+        "If a tool makes these files, run it in the build: {}. If they exist, make the app serve them at these paths \
+         (Django: add WhiteNoise; a bundler: set its base to /)",
+        case.command("settings set build=COMMAND")
+    );
+    Some(finding(Code::AssetsFail, "", format!("its first page cannot load {}", listed(failed)), fix))
+}
+
+fn listed(items: Vec<String>) -> String {
+    match items.split_at_checked(MOST_LISTED) {
+        Some((first, others @ [_, ..])) => format!("{} and {} more", first.join(", "), others.len()),
+        _ => items.join(", "),
+    }
+}

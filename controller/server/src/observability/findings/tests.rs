@@ -1,0 +1,103 @@
+use std::time::Duration;
+
+use pontoon_model::{CpuMillis, MemoryBytes};
+use pontoon_proto::observed::{SetAside, Written};
+use pontoon_proto::{HostUsage, ServoUsage};
+
+use super::databases::Attached;
+use super::*;
+use crate::apps::testing::{apply, cluster};
+
+struct Scene {
+    state: State,
+    now: Timestamp,
+    observed: Observed,
+    usage: HostUsage,
+    content: Option<Content>,
+    shows_commands: bool,
+}
+
+impl Scene {
+    fn new() -> Self {
+        let (mut state, now) = cluster("* * * * *");
+        for to in state.feature_level() + 1..=level::FINDINGS {
+            apply(&mut state, now, command::RaiseFeatureLevel { to });
+        }
+        let observed = Observed { since: Some(now), ..Observed::default() };
+        Self { state, now, observed, usage: HostUsage::default(), content: None, shows_commands: true }
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        let Self { state, now, shows_commands, .. } = self;
+        let (app, servo, service) =
+            (state.apps().next().unwrap(), state.servos().next().unwrap(), "db".parse().unwrap());
+        let usage = HostUsage { observed: [(servo.id, self.observed.clone())].into(), ..self.usage.clone() };
+        let reports = &[ReportedUsage { host: servo.host.clone(), heard_ms_ago: 0, usage }];
+        let attached = self.content.map(|content| Attached { link: "db", service: &service, variable: "URL", content });
+        Case { state, app, reports, attached: attached.as_slice(), now: *now, shows_commands: *shows_commands }
+            .findings()
+            .findings
+    }
+
+    fn ids(&self) -> String {
+        Vec::from_iter(self.findings().into_iter().map(|finding| finding.id)).join(" ")
+    }
+}
+
+fn sqlite(path: &str) -> Written {
+    Written { path: path.into(), is_loose: true, files: 1, database: Some(path.into()), ..Written::default() }
+}
+
+#[test]
+fn a_pool_gets_time_to_connect_unless_the_app_writes_to_a_file_instead() {
+    for (content, has_connected, minutes, has_file, expected) in [
+        (Content::HasTables, false, 600, false, ""),
+        (Content::HasTables, false, 0, true, "database_unused:db no_volume:/app/a.db"),
+        (Content::Empty, true, 600, false, "database_empty:db"),
+        (Content::Empty, false, 9, false, "database_empty:db"),
+        (Content::Empty, false, 10, false, "database_unused:db"),
+        (Content::Unknown, true, 600, false, ""),
+    ] {
+        let mut scene = Scene { content: Some(content), ..Scene::new() };
+        scene.observed.unused_names.extend((!has_connected).then(|| "db".into()));
+        scene.observed.written.extend(has_file.then(|| sqlite("/app/a.db")));
+        scene.now = scene.now.plus(Duration::from_mins(minutes));
+        assert_eq!(scene.ids(), expected, "{content:?} after {minutes} minutes");
+    }
+}
+
+#[test]
+fn a_fix_quotes_the_names_of_files_and_shows_no_command_to_a_viewer() {
+    let mut scene = Scene::new();
+    scene.observed.written.push(sqlite("/app/$(a).db"));
+    let start = pontoon_kit::shell::quoted("ln -sf '/data/$(a).db' '/app/$(a).db' && serve");
+    assert!(scene.findings()[0].fix.contains(&format!("start={start}")), "{:?}", scene.findings());
+    scene.shows_commands = false;
+    assert!(!scene.findings()[0].fix.contains("serve"));
+}
+
+#[test]
+fn what_a_former_app_of_the_same_name_has_left_is_not_shown() {
+    let mut scene = Scene::new();
+    let own = scene.state.apps().next().unwrap().id;
+    let record = |app, path| SetAside { app, kept: vec![sqlite(path)], lost: 1, ..SetAside::default() };
+    scene.usage.set_aside = vec![record(own, "/a.db"), record(pontoon_model::AppId(own.0 + 1), "/b.db")];
+    assert_eq!(scene.ids(), "no_volume:/a.db files_lost:s0");
+}
+
+#[test]
+fn memory_counts_near_its_limit_until_that_is_dismissed() {
+    let mut scene = Scene::new();
+    let servo = scene.state.servos().next().unwrap().clone();
+    for (percent, expected) in [(89, ""), (91, "low_memory:web")] {
+        let memory = MemoryBytes(servo.size.memory.0 * percent / 100);
+        scene.usage.servos =
+            vec![ServoUsage { servo: servo.id, cpu: CpuMillis(0), memory, received: None, sent: None }];
+        assert_eq!(scene.ids(), expected);
+    }
+    for (is_dismissed, expected) in [(true, ""), (false, "low_memory:web")] {
+        let dismiss = command::DismissFinding { app: servo.app.clone(), id: "low_memory:web".into(), is_dismissed };
+        apply(&mut scene.state, scene.now, dismiss);
+        assert_eq!(scene.ids(), expected);
+    }
+}

@@ -1,0 +1,159 @@
+//! What Pontoon sees of apps in real containers, and whether the commands that it prints mend them.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, ensure};
+use pontoon_api::apps::findings::Findings;
+use pontoon_testbed::cluster::PATIENCE;
+use pontoon_testbed::skip::{python_or_skip, root_or_skip};
+use pontoon_testbed::{Cluster, Options, app, until};
+
+/// Serves its own folder. It prints nothing about its connections, which last a moment.
+const SERVER: &str = r#"
+import http.server, os, pathlib, socket, sqlite3
+
+def connect(host, port):
+    with socket.socket() as one:
+        return one.connect_ex((host, int(port)))
+
+def count():
+    with sqlite3.connect("shop.db") as db:
+        db.execute("CREATE TABLE IF NOT EXISTS visits (a)")
+        return db.execute("INSERT INTO visits VALUES (1)").lastrowid
+
+def upload(name):
+    pathlib.Path("photos/2027").mkdir(exist_ok=True)
+    pathlib.Path("photos/2027", name).write_text(name)
+    return os.environ["PONTOON_HOST"]
+
+def mail():
+    return os.environ["MAIL_KEY"]
+
+class Shop(http.server.SimpleHTTPRequestHandler):
+    def do_GET(self):
+        if not self.path.startswith("/do/"):
+            return super().do_GET()
+        action, *arguments = self.path.split("/")[2:]
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(str(globals()[action](*arguments)).encode())
+
+http.server.ThreadingHTTPServer(("0.0.0.0", int(os.environ["PORT"])), Shop).serve_forever()
+"#;
+
+struct Shop(Cluster);
+
+impl Shop {
+    fn deploy(more: &[(&str, &str)]) -> Result<Option<Self>> {
+        if !python_or_skip("findings") || !root_or_skip("looking into containers") {
+            return Ok(None);
+        }
+        let (shop, folder) = (Self(Cluster::start(Options::docker())?), tempfile::tempdir()?);
+        let files = [("Procfile", "web: python3 server.py\n"), ("requirements.txt", ""), ("server.py", SERVER)];
+        let source = app::write(folder.path(), "shop", &[&files, more].concat())?;
+        shop.0.run(&["app", "create", "shop"])?.ok()?;
+        let deployed = shop.0.json(&["deploy", &source.to_string_lossy(), "--app", "shop"])?;
+        ensure!(deployed["findings"].is_array(), "{deployed}");
+        Ok(Some(shop))
+    }
+
+    fn run(&self, words: &str) -> Result<String> {
+        self.0.run(&Vec::from_iter(words.split(' ').chain(["--app", "shop"])))?.ok()
+    }
+
+    fn get(&self, path: &str) -> Result<String> {
+        Ok(self.0.get(0, "shop.localhost", path)?.1)
+    }
+
+    /// Returns their fixes.
+    fn until_found(&self, ids: &str) -> Result<BTreeMap<String, String>> {
+        until(&format!("the findings {ids:?}"), PATIENCE * 2, || {
+            let found: Findings = serde_json::from_str(&self.run("finding list -o json")?)?;
+            ensure!(!found.pending && found.findings.iter().map(|one| &one.id).eq(ids.split_whitespace()), "{found:?}");
+            Ok(found.findings.into_iter().map(|one| (one.id, one.fix)).collect())
+        })
+    }
+
+    /// Runs the last command of a fix, as a shell reads it.
+    fn follow(&self, fix: &str) -> Result<String> {
+        let line = fix.rsplit('`').nth(1).context("it has no command")?;
+        let words = std::process::Command::new("sh").args(["-c", &format!("printf '%s\\n' {line}")]).output()?.stdout;
+        self.0.run(&Vec::from_iter(str::from_utf8(&words)?.lines().skip(1)))?.ok()
+    }
+}
+
+#[test]
+fn an_app_that_is_live_but_broken_has_findings_and_keeps_its_database_file() -> Result<()> {
+    let files = [("index.html", "<script src=/a.js></script><a href=//localhost:3000>"), ("dump.sql", "rows")];
+    let Some(shop) = Shop::deploy(&files)? else { return Ok(()) };
+    for id in shop.until_found("file_exposed:/dump.sql local_url assets_fail")?.keys() {
+        shop.run(&format!("finding dismiss {id}"))?;
+    }
+    ensure!(shop.run("finding dismiss page_fails").is_err());
+    for path in ["/do/connect/127.0.0.1/6379", "/do/connect/127.0.0.1/25", "/do/mail", "/do/count"] {
+        shop.get(path)?;
+    }
+    let fixes = shop
+        .until_found("file_exposed:/shop.db missing_variable:MAIL_KEY local_database:valkey no_volume:/app/shop.db")?;
+    ensure!(shop.run("app show")?.contains("MAIL_KEY=VALUE"));
+    shop.follow(&fixes["no_volume:/app/shop.db"])?;
+    shop.run("restart")?;
+    ensure!(shop.get("/do/count")? == "2");
+    Ok(())
+}
+
+#[test]
+fn uploads_of_all_servos_and_hosts_end_in_the_volume() -> Result<()> {
+    let files = [("photos/shipped", "shipped"), ("pontoon.toml", "[health]\ntimeout = \"8s\"")];
+    let Some(shop) = Shop::deploy(&files)? else { return Ok(()) };
+    shop.run("scale 3")?;
+    let mut hosts = BTreeMap::new();
+    for round in 0..2 {
+        shop.0.until_routed("shop", 3)?;
+        shop.until_found(["", "no_volume:/app/photos"][round])?;
+        for number in 0..20 {
+            let (name, balancer) = (format!("{round}-{number}"), number % shop.0.listen.len());
+            hosts.insert(name.clone(), shop.0.get(balancer, "shop.localhost", &format!("/do/upload/{name}"))?.1);
+        }
+        if round == 0 {
+            shop.run("restart")?;
+        }
+    }
+    ensure!(hosts.values().min() != hosts.values().max(), "all went to one host");
+    shop.follow(&shop.until_found("no_volume:/app/photos")?["no_volume:/app/photos"])?;
+    until("all uploads", PATIENCE * 3, || {
+        for name in hosts.keys() {
+            ensure!(shop.get(&format!("/photos/2027/{name}"))? == *name, "{name} is missing");
+        }
+        Ok(())
+    })?;
+    shop.get("/do/upload/later")?;
+    ensure!([shop.get("/photos/shipped")?, shop.get("/photos/2027/later")?] == ["shipped", "later"]);
+    shop.until_found("")?;
+
+    let failed = shop.0.run(&["settings", "set", "start=PORT=3000 python3 server.py", "--app", "shop"])?.failed(1)?;
+    ensure!(failed.matches("finding wrong_address").count() == 2, "while it waits, and at the end: {failed}");
+    shop.follow(&shop.until_found("wrong_address")?["wrong_address"])?;
+    shop.until_found("").map(drop)
+}
+
+#[test]
+fn services_that_are_empty_or_unused_are_named_until_they_are_not() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[])? else { return Ok(()) };
+    for (kind, port, variable) in [("postgres", 5432, "A_URL"), ("mariadb", 3306, "B_URL")] {
+        shop.0.run(&["db", "create", kind, kind])?.ok()?;
+        shop.run(&format!("db attach {kind} --as {variable}"))?;
+        shop.until_found(&format!("database_empty:{kind}"))?;
+        if kind == "postgres" {
+            shop.get("/do/count")?;
+            shop.until_found("file_exposed:/shop.db database_unused:postgres no_volume:/app/shop.db")?;
+            shop.run("finding dismiss file_exposed:/shop.db")?;
+            shop.run("finding dismiss no_volume:/app/shop.db")?;
+        }
+        ensure!(shop.get(&format!("/do/connect/{kind}/{port}"))? == "0");
+        let create = "echo 'CREATE TABLE a (b int);' | bash service.sh connect";
+        shop.0.run(&["exec", "--app", kind, create])?.ok()?;
+        shop.until_found("")?;
+    }
+    Ok(())
+}
