@@ -25,6 +25,7 @@ lister() {
     elif [ -f poetry.lock ] || grep -qs '^\[tool\.poetry\]' pyproject.toml; then echo poetry
     elif [ -f Pipfile ]; then echo pipenv
     elif grep -qs '^\[project\]' pyproject.toml; then echo uv
+    elif grep -qs install_requires setup.py setup.cfg; then echo setuptools
     fi
 }
 
@@ -81,8 +82,11 @@ get_tool() { # NAME
 advice() {
     if grep -q 'Retrying (Retry(total=0' "$HOME/pip.log"; then
         echo " It could not reach the package index"
+    elif grep -q 'unable to detect version' "$HOME/pip.log"; then
+        echo " Builds have no .git to take a version from: run 'pontoon env set SETUPTOOLS_SCM_PRETEND_VERSION=1.0'"
     elif $python -c 'import sys; sys.exit(sys.version_info < (3, 12))'; then
-        echo " If a package is too old for $($python --version), write 3.11 to .python-version"
+        echo " If a package is too old for $($python --version), write 3.11 to .python-version," \
+            "and check that .gitignore does not name that file"
     fi
 }
 
@@ -92,12 +96,19 @@ install_with_pip() {
     into_venv --requirement requirements.txt || fail "pip could not install requirements.txt; its message is above.$(advice)"
 }
 
+install_with_setuptools() {
+    step "Installing the app and its requirements with pip"
+    make_venv
+    into_venv --editable . || fail "pip could not install the app; its message is above.$(advice)"
+}
+
 install_with_uv() {
     get_tool uv
     step "Installing packages with uv"
     [ ! -f uv.lock ] || uv lock --check >/dev/null 2>&1 ||
         note "uv.lock does not match pyproject.toml, so versions are resolved again: run 'uv lock' and commit it"
-    uv sync --no-dev --no-editable 2>&1 | indent || fail "uv could not install the packages of pyproject.toml; its message is above"
+    uv sync --no-dev --no-editable 2>&1 | tee "$HOME/pip.log" | indent ||
+        fail "uv could not install the packages of pyproject.toml; its message is above.$(advice)"
 }
 
 install_with_poetry() {

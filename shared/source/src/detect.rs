@@ -294,6 +294,8 @@ fn processes(
             because.insert(0, web.because);
         }
         (is_site, build) = (web.is_site, web.build);
+    } else if let ("python", Some(web)) = (rules.language, commands.get(&ProcessName::web())) {
+        build.extend(crate::python::unlisted_server(files, web).map(|server| ("PONTOON_SERVER", server.to_owned())));
     }
     if let Some(command) = &manifest.deploy.release {
         commands.insert(ProcessName::release(), command.clone());

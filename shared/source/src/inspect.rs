@@ -304,6 +304,7 @@ fn is_read(path: &str) -> bool {
         || platforms::is_platform_file(path)
         || is_requirements(path)
         || MODULES.contains(&path)
+        || crate::python::may_be_in_package(path)
         || java::GRADLE.contains(&path)
         || java::SETTINGS.contains(&path)
         || path.ends_with(".go")

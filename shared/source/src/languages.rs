@@ -144,6 +144,9 @@ pub(super) fn detect(
              [build]: runtime = \"{}\"",
             one.language, other.language, one.language
         ))),
+        ([], _) if files.has_file("manage.py") && files.has_file("package.json") => {
+            Ok((&python::RULES, "manage.py".into()))
+        }
         ([(rules, file)], _) | ([], Some((rules, file))) => Ok((rules, (*file).into())),
         ([], None) => match (found.first(), processes_from) {
             (Some((rules, file)), _) => Ok((rules, (*file).into())),

@@ -52,6 +52,37 @@ pub(super) const MODULES: [&str; 13] = [
     "api/app.py",
 ];
 
+/// Where it may be in the package of an app that is laid out like a library.
+const IN_PACKAGE: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.py"];
+
+pub(super) fn may_be_in_package(path: &str) -> bool {
+    path.trim_start_matches("src/").split_once('/').is_some_and(|(_, name)| IN_PACKAGE.contains(&name))
+}
+
+fn project(files: &Inspection) -> Option<toml::Value> {
+    files.text("pyproject.toml")?.parse::<toml::Table>().ok()?.remove("project")
+}
+
+/// The paths of those modules, each with its name. What is below `src` can only be imported once uv has installed it.
+fn modules_of_package(files: &Inspection) -> Vec<(String, String)> {
+    let name = project(files).and_then(|project| Some(project.get("name")?.as_str()?.to_lowercase().replace('-', "_")));
+    let is_plain = |name: &String| name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
+    let Some(name) = name.filter(is_plain) else { return Vec::new() };
+    let top = if files.has_folder(&name) || files.has_file("requirements.txt") { "" } else { "src/" };
+    IN_PACKAGE.map(|file| (format!("{top}{name}/{file}"), module_of(&format!("{name}/{file}")))).into()
+}
+
+fn module_of(path: &str) -> String {
+    path.trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".")
+}
+
+/// The server that a start command calls although the app does not list it.
+pub(super) fn unlisted_server(files: &Inspection, command: &str) -> Option<&'static str> {
+    let is_called =
+        |server: &&str| command.split(['&', ';']).any(|part| part.split_whitespace().next() == Some(server));
+    ["gunicorn", "uvicorn"].into_iter().find(is_called).filter(|server| !packages(files).contains(*server))
+}
+
 /// What version managers read, then the ranges of the packaging tools.
 fn version(files: &Inspection) -> Option<Wanted> {
     let line = |file: &'static str| Wanted::of_file(files.text(file)?, file);
@@ -90,7 +121,7 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
             format!("streamlit run {script} --server.port $PORT --server.address 0.0.0.0 --server.headless true");
         return Ok(started(command, format!("{script}, streamlit"), None));
     }
-    let Some(Served { target, factory, asgi }) = served(files, has) else {
+    let Some(Served { target, factory, asgi }) = served(files, has, script.is_some()) else {
         // A program that listens on $PORT by itself.
         let script = script.ok_or_else(|| {
             let nested = files.paths().find_map(|path| path.strip_suffix("/manage.py"));
@@ -98,6 +129,14 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
                 return SourceError::Bad(format!(
                     "this is a Django app, but its manage.py is in {folder}. Write a Procfile with a line like `web: gunicorn --bind \
                      0.0.0.0:$PORT --chdir {folder} PROJECT.wsgi`, and add gunicorn to its packages"
+                ));
+            }
+            if let Some(toml::Value::Table(scripts)) = project(files).as_ref().and_then(|project| project.get("scripts")) {
+                let names = crate::listed(&Vec::from_iter(scripts.keys()));
+                let build = if files.has_file("requirements.txt") { "the build command `pip install .`" } else { "the build" };
+                return SourceError::Bad(format!(
+                    "this is a Python app, but it has no start command. Its pyproject.toml declares programs, and \
+                     {build} installs them: {names}. Write the one that serves on 0.0.0.0:$PORT into a Procfile"
                 ));
             }
             SourceError::Bad(
@@ -142,16 +181,17 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     Ok(started(command.clone(), because, named.is_none().then_some(server)))
 }
 
-fn served(files: &Inspection, has: impl Fn(&str) -> bool) -> Option<Served> {
+fn served(files: &Inspection, has: impl Fn(&str) -> bool, has_script: bool) -> Option<Served> {
     // Django: manage.py beside PROJECT/wsgi.py. Every project has an asgi.py too, which only some need.
     let django = |name: &'static str| {
         files.texts().map(|(path, _)| path).filter(move |path| path.ends_with(name) && files.has_file("manage.py"))
     };
     let needs_asgi = has("channels") || has("daphne");
     let is_asgi_project = ASGI_PACKAGES.into_iter().any(&has) && !WSGI_PACKAGES.into_iter().any(&has);
-    django("/asgi.py").filter(|_| needs_asgi).chain(MODULES).chain(django("/wsgi.py")).find_map(|path| {
-        let text = files.text(path).filter(|text| !OWN_SERVER.iter().any(|call| text.contains(call)))?;
-        let module = path.trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
+    let usual = django("/asgi.py").filter(|_| needs_asgi).chain(MODULES).chain(django("/wsgi.py"));
+    let packaged = if has_script { Vec::new() } else { modules_of_package(files) };
+    usual.map(|path| (path.to_owned(), module_of(path))).chain(packaged).find_map(|(path, module)| {
+        let text = files.text(&path).filter(|text| !OWN_SERVER.iter().any(|call| text.contains(call)))?;
         let is_made_by = |name: &&str| text.lines().any(|line| is_function(line, name));
         let object = ["app", "application"].into_iter().find(|name| defines(text, name));
         let factory = object.is_none();
@@ -215,5 +255,23 @@ mod tests {
             assert_eq!(version(&Inspection::from_files(files)), Some(Wanted::new(text, from)), "{files:?}");
         }
         assert_eq!(version(&Inspection::from_files(&[("pyproject.toml", "[project]\nname = 'x'")])), None);
+    }
+
+    #[test]
+    fn an_app_that_is_laid_out_like_a_library_is_served_or_its_programs_are_named() {
+        let project = ("pyproject.toml", "[project]\nname = 'My-Wiki'\nscripts = { wiki = 'a:b' }");
+        let cases: [(Files, &str); 4] = [
+            (&[project, ("src/my_wiki/wsgi.py", "application = 1")], " my_wiki.wsgi:application"),
+            (&[project, ("my_wiki/server.py", "app = 1"), ("main.py", "")], "python main.py"),
+            (&[project, ("other/server.py", "app = 1")], "installs them: wiki"),
+            (
+                &[("manage.py", ""), ("package.json", "{}"), ("Procfile", "web: a && gunicorn b")],
+                "SERVER\": \"gunicorn",
+            ),
+        ];
+        for (files, expected) in cases {
+            let found = format!("{:?}", crate::detect(&Inspection::from_files(files), &Default::default()));
+            assert!(found.contains(expected), "{files:?}: {found}");
+        }
     }
 }
