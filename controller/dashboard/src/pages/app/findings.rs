@@ -22,7 +22,8 @@ pub(super) async fn show(api: &Api, app: &AppName) -> Answer<Markup> {
     Ok(card("Findings").about("What Pontoon has seen while the app ran.").action(settings).show(html! {
         @for finding in &found.findings {
             (ui::notice(Tone::Warning, html! {
-                p { strong { (message(&finding.evidence)) } " " code { (finding.code) } }
+                p.hint { (finding.code) }
+                p { strong { (message(&finding.evidence)) } }
                 p { (message(&finding.fix)) }
                 (button("Dismiss", &finding.id, true))
             }))

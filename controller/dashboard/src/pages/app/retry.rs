@@ -20,14 +20,18 @@ pub(super) async fn draw(api: &Api, build: Option<&Build>) -> Answer<Markup> {
         let remove = Field::text("remove", "Remove variables").hint("Names, separated by spaces.").wide();
         form = form.fields([variables::field("Add or change variables", 3), remove]);
         if settings.unavailable.is_none() {
-            form = form.fields(stored_settings::fields(&settings.stored, stored_settings::used(&settings)));
+            form = stored_settings::add_to(form, &settings);
         }
     }
     Ok(card("Retry").about("Builds and deploys the same source again. Changes are saved for the app.").show(form))
 }
 
 async fn retry(form: Submitted, Path((app, id)): Path<(AppName, String)>) -> Answer<Done> {
+    visit::require(Endpoint::RetryBuild)?;
     let id = id.parse().map_err(Failure::invalid)?;
+    if !form.send(call::show_build(&app, id)).await?.can_retry {
+        return Err(Failure::invalid("This is no longer the latest failed deploy. Nothing was changed; see Releases."));
+    }
     let (set, note) = variables::of_app(&form)?;
     let settings = stored_settings::change(&form, &app, DeployedCode::Nothing).await?;
     let mut saved = "Nothing was changed.";

@@ -9,6 +9,9 @@ use crate::pages::prelude::*;
 
 const VOLUMES: &str = "volumes";
 
+/// The stored settings that the form has shown, as JSON. What is left as it was does not undo the changes of others.
+const SHOWN: &str = "shown";
+
 type Used = BTreeMap<SettingKey, Setting>;
 
 pub(super) fn routes() -> Routes {
@@ -57,10 +60,16 @@ pub(crate) fn fields(stored: &StoredSettings, used: &Used) -> Vec<Field> {
     fields
 }
 
+pub(super) fn add_to(form: Form, settings: &AppSettings) -> Form {
+    form.hidden(SHOWN, serde_json::json!(settings.stored)).fields(fields(&settings.stored, used(settings)))
+}
+
 pub(crate) fn entered(form: &Submitted) -> Answer<StoredSettings> {
     let fixed = SettingKey::FIXED.into_iter().filter_map(|key| form.text(&field_of(&key)).map(|value| (key, value)));
-    let volumes =
-        form.lines::<String, String>(VOLUMES)?.into_iter().map(|(name, path)| (SettingKey::Volume(name), path));
+    let volumes = form
+        .lines::<String, String>(VOLUMES)?
+        .into_iter()
+        .map(|(name, path)| (SettingKey::Volume(name.trim_start_matches("volume.").into()), path));
     let settings: StoredSettings = fixed.chain(volumes).collect();
     for (key, value) in &settings {
         key.check(value).map_err(|why| Failure::of_field(&field_of(key), why))?;
@@ -81,16 +90,21 @@ pub(super) fn check_has_effect(used: &Used, key: &SettingKey) -> Answer<()> {
 /// `None` if the form has none of the fields.
 pub(super) async fn change(form: &Submitted, app: &AppName, deploy: DeployedCode) -> Answer<Option<ChangeSettings>> {
     let is_sent = |key: &SettingKey| form.pairs().any(|(name, _)| name == field_of(key));
-    let set = entered(form)?;
-    if set.is_empty() && !SettingKey::FIXED.iter().any(is_sent) {
+    let entered = entered(form)?;
+    if entered.is_empty() && !SettingKey::FIXED.iter().any(is_sent) {
         return Ok(None);
     }
     let now = form.send(call::show_settings(app)).await?;
+    let shown: StoredSettings = serde_json::from_str(form.raw(SHOWN)).unwrap_or_else(|_| now.stored.clone());
+    let is_changed = |key: &SettingKey| is_sent(key) && entered.get(key) != shown.get(key);
+    let mut set = now.stored.clone();
+    set.retain(|key, _| !is_changed(key));
+    set.extend(entered.clone().into_iter().filter(|(key, _)| is_changed(key)));
     for (key, _) in set.iter().filter(|(key, value)| now.stored.get(key) != Some(value)) {
         check_has_effect(used(&now), key)?;
     }
     let known = std::collections::BTreeSet::from_iter(now.stored.into_keys().chain(SettingKey::FIXED));
-    let unset = known.into_iter().filter(|key| is_sent(key) && !set.contains_key(key)).collect();
+    let unset = known.into_iter().filter(|key| !set.contains_key(key)).collect();
     Ok(Some(ChangeSettings { set, unset, deploy }))
 }
 
@@ -107,9 +121,8 @@ pub(super) async fn draw(api: &Api, app: &pontoon_api::App) -> Answer<Markup> {
         (Some(_), None) => vec![retry, later],
         (None, _) => vec![("latest", "Deploy the latest code"), later],
     };
-    let form = Form::new(Endpoint::ChangeSettings, format!("/apps/{}/settings/stored", app.name), "Save the settings")
-        .fields(fields(&settings.stored, used(&settings)))
-        .fields([Field::select("deploy", "After saving", choices).wide()]);
+    let form = Form::new(Endpoint::ChangeSettings, format!("/apps/{}/settings/stored", app.name), "Save the settings");
+    let form = add_to(form, &settings).fields([Field::select("deploy", "After saving", choices).wide()]);
     Ok(card.about("For every deploy of this app. An empty field leaves the choice to the source.").show(form))
 }
 
