@@ -97,7 +97,8 @@ fn an_app_that_is_live_but_broken_has_findings_and_keeps_its_database_file() -> 
         .until_found("file_exposed:/shop.db missing_variable:MAIL_KEY local_database:valkey no_volume:/app/shop.db")?;
     ensure!(shop.run("app show")?.contains("MAIL_KEY=VALUE"));
     shop.follow(&fixes["no_volume:/app/shop.db"])?;
-    shop.run("restart")?;
+    shop.run("settings set volume.deep=/app/new/deep")?;
+    shop.0.run(&["exec", "--app", "shop", "mkdir /app/new/beside"])?.ok()?;
     ensure!(shop.get("/do/count")? == "2");
     Ok(())
 }
@@ -116,7 +117,9 @@ fn uploads_of_all_servos_and_hosts_end_in_the_volume() -> Result<()> {
             hosts.insert(name.clone(), shop.0.get(balancer, "shop.localhost", &format!("/do/upload/{name}"))?.1);
         }
         if round == 0 {
-            shop.run("restart")?;
+            shop.until_found("no_volume:/app/photos")?;
+            let restarted = shop.run("restart -o json")?;
+            ensure!(restarted.contains("no_volume:/app/photos"), "{restarted}");
         }
     }
     ensure!(hosts.values().min() != hosts.values().max(), "all went to one host");

@@ -92,6 +92,12 @@ impl Folder {
         Ok(copy.persist(folder.entry(to.file_name().unwrap_or_default())).map(drop)?)
     }
 
+    /// Creates the folders among the first `most` entries of another one. Apps count on the empty ones, too.
+    pub(crate) fn copy_folders_from(&self, other: &Self, most: usize) {
+        let copy = |path: &Path| self.create_below(path, &other.below(path)?.metadata()?);
+        other.files("".as_ref(), most, &|path| copy(path).is_ok());
+    }
+
     pub(crate) fn sync_disk(&self) -> io::Result<()> {
         Ok(rustix::fs::syncfs(&self.0)?)
     }

@@ -30,7 +30,9 @@ const SKIPPED_ENDINGS: &str = "cache lock log pid pyc";
 const CODE_ENDINGS: &str = "cjs css go jar js mjs php prisma py rb sql ts";
 /// Without a first look, a servo is taken to have started within this time.
 const LONGEST_START: Duration = Duration::from_secs(60);
-/// Of a folder, in the search for code.
+/// They only keep a folder in git, or hide its list.
+const PLACEHOLDERS: &str = "index.htm index.html index.php README README.md";
+/// Of a folder, in the search for what its image has there.
 const MOST_SIBLINGS: usize = 500;
 
 /// The folders of the host that have what a container writes.
@@ -41,7 +43,16 @@ pub struct Writable {
     created_at: Timestamp,
     started_at: OnceLock<Timestamp>,
     /// Remembered, since only a running container shows the files of its image.
-    has_code: Mutex<BTreeMap<PathBuf, bool>>,
+    shipped: Mutex<BTreeMap<PathBuf, Shipped>>,
+}
+
+/// What the image has in a folder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Shipped {
+    Nothing,
+    /// Or it is not known.
+    Files,
+    Code,
 }
 
 impl Writable {
@@ -89,8 +100,7 @@ impl Writable {
         if is_database(&without_journal_ending(path)) {
             return true;
         }
-        let is_hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-        if is_hidden || metadata.len() == 0 {
+        if is_hidden(path) {
             return false;
         }
         let started_at = self.started_at.get().copied().unwrap_or(self.created_at.plus(LONGEST_START));
@@ -99,30 +109,44 @@ impl Writable {
         is_in_uploads(path) || (changed_at >= started_at.0.cast_signed() && !has_ending(path, SKIPPED_ENDINGS))
     }
 
-    /// The folder above a file that is best made a volume.
+    /// The folder above a file that is best made a volume: the highest that is for data, so that it also has what the
+    /// app writes later.
     fn folder_for<'a>(&self, file: &'a Path, root: Option<&Folder>) -> Option<&'a Path> {
-        let above = Vec::from_iter(file.ancestors().skip(1).filter_map(|folder| Some((folder, folder.file_name()?))));
-        let named = above.iter().rev().filter(|(_, name)| is_one_of(name, UPLOADS) || is_one_of(name, DATA_FOLDERS));
+        let is_allowed = |path: &str| VolumeSettings { path: path.into(), size: None }.check("a").is_ok();
+        let allowed = file.ancestors().skip(1).filter(|folder| folder.to_str().is_some_and(is_allowed));
+        let above = Vec::from_iter(allowed.filter_map(|folder| Some((folder, folder.file_name()?))));
+        let for_data = above.iter().rev().filter(|(folder, name)| {
+            is_one_of(name, UPLOADS) || is_one_of(name, DATA_FOLDERS) || self.shipped(folder, root) == Shipped::Nothing
+        });
         let lasting = above.iter().find(|(_, name)| !is_generated(name));
-        let candidates = named.chain(lasting).chain(above.first());
-        candidates.map(|(folder, _)| *folder).find(|folder| self.can_be_volume(folder, root))
+        let candidates = for_data.chain(lasting).chain(above.first());
+        candidates.map(|(folder, _)| *folder).find(|folder| self.shipped(folder, root) != Shipped::Code)
     }
 
-    fn can_be_volume(&self, folder: &Path, root: Option<&Folder>) -> bool {
-        let is_allowed = |path: &str| VolumeSettings { path: path.into(), size: None }.check("a").is_ok();
-        if !folder.to_str().is_some_and(is_allowed) {
-            return false;
+    fn shipped(&self, folder: &Path, root: Option<&Folder>) -> Shipped {
+        let mut known = self.shipped.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = known.get(folder) {
+            return *known;
         }
-        let mut known = self.has_code.lock().unwrap_or_else(PoisonError::into_inner);
-        if !known.contains_key(folder)
-            && let Some(whole) = root.and_then(|root| root.below(folder).ok())
-        {
-            let is_written = |path: &Path| self.layer_of(path).is_some_and(|(layer, path)| layer.has(path));
-            let mut siblings = whole.entries().take(MOST_SIBLINGS).map(|(name, _)| folder.join(name));
-            known.insert(folder.to_owned(), siblings.any(|path| is_code(&path) && !is_written(&path)));
-        }
-        known.get(folder) != Some(&true)
+        let Some(whole) = root.and_then(|root| root.below(folder).ok()) else { return Shipped::Files };
+        let is_shipped = |path: &Path| {
+            let is_placeholder = is_hidden(path) || path.file_name().is_some_and(|name| is_one_of(name, PLACEHOLDERS));
+            !is_placeholder && !self.layer_of(path).is_some_and(|(layer, path)| layer.has(path))
+        };
+        let mut entries = whole.entries().take(MOST_SIBLINGS).map(|(name, _)| folder.join(name));
+        let shipped = if entries.any(|path| is_code(&path) && is_shipped(&path)) {
+            Shipped::Code
+        } else if whole.files(folder, MOST_SIBLINGS, &|_| true).iter().any(|file| is_shipped(&file.path)) {
+            Shipped::Files
+        } else {
+            Shipped::Nothing
+        };
+        *known.entry(folder.to_owned()).or_insert(shipped)
     }
+}
+
+fn is_hidden(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
 /// `words` are separated by spaces.
@@ -144,9 +168,8 @@ fn is_in_uploads(path: &Path) -> bool {
     folders.take_while(|name| !is_one_of(name, SKIPPED)).any(|name| is_one_of(name, UPLOADS))
 }
 
-/// An `index.php` often only hides the list of a folder.
 fn is_code(path: &Path) -> bool {
-    (has_ending(path, CODE_ENDINGS) && !path.ends_with("index.php")) || path.ends_with("migrations")
+    has_ending(path, CODE_ENDINGS) || path.ends_with("migrations")
 }
 
 /// As in `2026/12`, or the first digits of a hash.
@@ -189,10 +212,15 @@ pub(crate) mod tests {
         for (written, image, expected) in [
             ("app/photos/2026/12/a.png app/photos/2027/01/b.png", "", "/app/photos/"),
             ("app/data/pages/a app/data/users/b.php", "app/data/index.php", "/app/data/"),
-            ("app/a.db app/a.db-wal app/public/uploads/tmp/a.log", "", "/app/a.db /app/public/uploads/"),
+            (
+                "app/a.db app/a.db-wal app/public/uploads/tmp/a.log",
+                "app/public/a.ico",
+                "/app/a.db /app/public/uploads/",
+            ),
+            ("app/site/pages/one/text= app/site/users/a.php", "app/site/.keep", "/app/site/"),
             ("app/prisma/dev.db", "app/prisma/schema.prisma", "/app/prisma/dev.db"),
             ("app/data/notes/a", "app/data/models.py", "/app/data/notes/"),
-            ("tmp/uploads/a app/cache/a.db app/out.log app/.bash_history etc/hosts=", "", ""),
+            ("tmp/uploads/a app/cache/a.db app/out.log app/.bash_history", "", ""),
         ] {
             assert_eq!(places(written, image, 0), expected, "{written}");
         }
@@ -201,6 +229,6 @@ pub(crate) mod tests {
     #[test]
     fn what_is_written_at_the_start_counts_only_by_its_name() {
         let now = pontoon_kit::clock::unix_millis();
-        assert_eq!(places("app/dist/a.js srv/pg/PG_VERSION app/media/a", "", now), "/srv/pg/ /app/media/");
+        assert_eq!(places("app/dist/a.js srv/pg/PG_VERSION app/media/a", "srv/other", now), "/srv/pg/ /app/media/");
     }
 }

@@ -30,6 +30,8 @@ use visitor::Visitor;
 const WHILE_STARTING: Duration = Duration::from_secs(1);
 /// How long it stays known why a servo never became ready.
 const FAILURE_KEPT: Duration = Duration::from_hours(1);
+/// How long it stays known what a servo has written, while it stops and its files are copied.
+const UNTIL_SET_ASIDE: Duration = Duration::from_mins(1);
 /// A page with symptoms is visited again at doubling intervals, up to this one.
 const LONGEST_BETWEEN_VISITS: Duration = Duration::from_mins(10);
 /// The search for written files runs with every look, so it must stay cheap.
@@ -68,6 +70,8 @@ impl Observer {
         }
         if last.since.is_none() && !last.symptoms.is_empty() {
             sleep(FAILURE_KEPT).await;
+        } else if !last.written.is_empty() {
+            sleep(UNTIL_SET_ASIDE).await;
         }
         // The servo may have been started again, with another observer.
         let id = self.spec.id;
@@ -161,7 +165,8 @@ impl Observer {
         let databases = Vec::from_iter(written.iter().filter_map(|place| place.database.clone()));
         let pause = last.as_ref().map_or(USAGE_EVERY / 2, |last| (last.pause * 2).min(LONGEST_BETWEEN_VISITS));
         let is_current = |last: &Visit| {
-            let may_differ = !last.symptoms.is_empty() || last.databases != databases;
+            let has_fault = last.symptoms.iter().any(|symptom| *symptom != Symptom::InsistsOnHttps);
+            let may_differ = has_fault || last.databases != databases;
             last.status == status && !(may_differ && last.at.elapsed() >= last.pause)
         };
         if let Some(current) = last.take().filter(is_current) {
@@ -173,6 +178,7 @@ impl Observer {
             let expects_page = self.spec.health.path.is_none() && self.spec.health_command.is_none();
             let (page, files) = tokio::join!(page::visit(&visitor, expects_page), exposed::probe(&visitor, insides));
             symptoms.extend(page.into_iter().chain(files));
+            symptoms.extend(page::visit_with_http(&visitor).await);
         }
         last.insert(Visit { symptoms, status, databases, at: Instant::now(), pause })
     }

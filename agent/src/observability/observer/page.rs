@@ -44,6 +44,13 @@ pub(super) async fn visit(visitor: &Visitor<'_>, expects_page: bool) -> Vec<Symp
     vec![Symptom::RedirectLoop { path: path_of(&url) }]
 }
 
+pub(super) async fn visit_with_http(visitor: &Visitor<'_>) -> Option<Symptom> {
+    let url = &format!("http://{}/", visitor.host).parse().ok()?;
+    let response = visitor.get(Get { url, accept: "text/html", cookies: "", kept: 0 }).await?;
+    let next = url.join(response.headers().get(LOCATION)?.to_str().ok()?).ok()?;
+    (is_own(visitor, &next) && next.scheme() == "https").then_some(Symptom::InsistsOnHttps)
+}
+
 fn is_failure(response: &Response<Vec<u8>>, expects_page: bool) -> bool {
     let wants_upgrade = [UPGRADE, SEC_WEBSOCKET_VERSION].iter().any(|name| response.headers().contains_key(name));
     let is_api = wants_upgrade || content_type(response).contains("json");
@@ -176,5 +183,13 @@ pub(super) mod tests {
         let asked = asked.lock().unwrap();
         assert!(asked[1..].iter().all(|line| line.starts_with("GET /image/")), "{asked:?}");
         assert_eq!((asked.len(), asked_elsewhere.lock().unwrap().len()), (1 + MOST_ASSETS, 0));
+    }
+
+    #[tokio::test]
+    async fn a_redirect_to_https_is_seen() {
+        for (to, expected) in [("https://shop/", Some(Symptom::InsistsOnHttps)), ("/login", None)] {
+            let (address, _) = serve(&[("proto: http\r", &format!("301 X|location: {to}||"))]).await;
+            assert_eq!(visit_with_http(&Visitor::new(address, "shop")).await, expected);
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Sends GET requests to one servo, as a balancer would for a visitor with HTTPS. No URL chooses where they go.
+//! Sends GET requests to one servo, as a balancer would for a visitor. No URL chooses where they go.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -63,10 +63,9 @@ impl<'a> Visitor<'a> {
             .header("accept-language", "en")
             .header("x-forwarded-for", CLIENT)
             .header("x-real-ip", CLIENT)
-            .header("x-forwarded-proto", "https")
+            .header("x-forwarded-proto", url.scheme())
             .header("x-forwarded-host", self.host)
-            .header("x-forwarded-port", "443")
-            .header("forwarded", format!("for={CLIENT};host={};proto=https", self.host))
+            .header("forwarded", format!("for={CLIENT};host={};proto={}", self.host, url.scheme()))
             .header("connection", "close");
         if !cookies.is_empty() {
             request = request.header("cookie", cookies);

@@ -231,8 +231,15 @@ impl DockerRuntime {
             join(&mut body, self.ensure_own_network(&own).await?, spec.group.as_ref());
         }
         host_access::add(&mut body, &spec.container.host).map_err(|why| RuntimeError::Start { servo: spec.id, why })?;
-        Ok(admission::create(&self.engine, &name, body, &Allowance::of_servo(&self.settings, &spec.container.host))
-            .await)
+        let allowance = Allowance::of_servo(&self.settings, &spec.container.host);
+        let created = admission::create(&self.engine, &name, body, &allowance).await;
+        if created.is_ok()
+            && let Err(error) = self.provide_parents(spec, &name).await
+        {
+            // As when one of them is a link.
+            tracing::info!(%error, "the folders above a volume keep their owner");
+        }
+        Ok(created)
     }
 
     fn provide_files(&self, spec: &ServoSpec) -> Result<Vec<Mount>, RuntimeError> {

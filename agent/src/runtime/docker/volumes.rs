@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use bollard::models::{
     ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
 };
+use bollard::query_parameters::UploadToContainerOptionsBuilder;
 use pontoon_model::{ServoSpec, VolumeMount};
 
 use super::admission::{self, Allowance};
@@ -71,6 +72,27 @@ impl DockerRuntime {
             });
         }
         Ok(mounts)
+    }
+
+    /// Docker would create the missing folders above a volume for root, and the app could not write beside the volume.
+    pub(super) async fn provide_parents(&self, spec: &ServoSpec, container: &str) -> io::Result<()> {
+        let is_in_volume = |folder: &&Path| spec.volumes.keys().any(|inside| folder.starts_with(inside));
+        let above = spec.volumes.keys().flat_map(|inside| Path::new(inside).ancestors());
+        let in_app = above.filter(|folder| !is_in_volume(folder)).flat_map(|folder| folder.strip_prefix("/app"));
+        let parents = std::collections::BTreeSet::from_iter(in_app.filter(|folder| !folder.as_os_str().is_empty()));
+        if parents.is_empty() || spec.runtime().is_image() {
+            return Ok(());
+        }
+        let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+        header.set_entry_type(tar::EntryType::Directory);
+        header.set_size(0);
+        header.set_mode(0o755);
+        header.set_uid(UID.into());
+        header.set_gid(UID.into());
+        parents.into_iter().try_for_each(|folder| archive.append_data(&mut header, folder, io::empty()))?;
+        let to = UploadToContainerOptionsBuilder::default().path("/app").no_overwrite_dir_non_dir("true").build();
+        let body = bollard::body_full(archive.into_inner()?.into());
+        self.engine.upload_to_container(container, Some(to), body).await.map_err(io::Error::other)
     }
 
     pub(super) fn leases_folder(&self) -> io::Result<PathBuf> {

@@ -44,6 +44,9 @@ impl Shelf {
             if moved.is_empty() {
                 continue;
             }
+            if let Ok(original) = files.below(inside) {
+                merge.volume.copy_folders_from(&original, super::MOST_ENTRIES);
+            }
             merge.volume.sync_disk()?;
             record.kept.retain(|place| place.files > 0);
             write_record(&own, &record)?;

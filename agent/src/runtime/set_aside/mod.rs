@@ -101,6 +101,9 @@ impl Shelf {
                 (room.files, room.bytes) = (room.files - files, room.bytes - bytes);
                 (kept.files, kept.size.0) = (kept.files + files, kept.size.0 + bytes);
             }
+            if let (Ok(original), Ok(copy)) = (layer.below(within), copies.below(&place.path)) {
+                copy.copy_folders_from(&original, MOST_ENTRIES);
+            }
             record.kept.extend((kept.files > 0).then_some(kept));
         }
         copies.sync_disk()?;

@@ -93,3 +93,12 @@ fn what_exceeds_the_limit_is_counted_and_the_rest_expires() {
     shelf.remove_expired(Timestamp(2).plus(SetAside::KEPT_FOR)).unwrap();
     assert_eq!(shelf.folders().count(), 0);
 }
+
+#[test]
+fn empty_folders_reach_the_volume() {
+    let ((shelf, _volumes), layer, volume) = (shelf_with(&[]), folder_with("data/a"), folder_with(""));
+    fs::create_dir_all(layer.path().join("data/tmp/parts")).unwrap();
+    keep(&shelf, 1, &layer);
+    shelf.move_into(SHOP, "/data", volume.path()).unwrap();
+    assert!(volume.path().join("tmp/parts").is_dir());
+}

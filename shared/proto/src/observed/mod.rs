@@ -82,6 +82,9 @@ pub enum Symptom {
     MissingVariable {
         name: String,
     },
+    DatabaseFolderMissing,
+    /// It sends visitors with HTTP to HTTPS, which is only wrong if it has no such address.
+    InsistsOnHttps,
     /// It does not believe that a form comes from its own page.
     OriginRefused,
     /// The volume has a folder [`SetAside::OTHER_VERSIONS`].

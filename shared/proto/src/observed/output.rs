@@ -22,6 +22,7 @@ enum Meaning {
     LocalPort,
     LocalMysql,
     Origin,
+    DatabaseFolder,
 }
 
 const MESSAGES: &[(Meaning, &str)] = &[
@@ -34,6 +35,9 @@ const MESSAGES: &[(Meaning, &str)] = &[
     (Meaning::Module, r"Failed opening required '([\w./-]+)'"),
     (Meaning::Module, r"([\w.+-]+): cannot open shared object file"),
     (Meaning::Program, r"sh: (?:line )?\d+: (?:exec: )?([\w./-]+): (?:command )?not found"),
+    (Meaning::Program, r"Bad (git) executable"),
+    (Meaning::Program, r"spawn(?:Sync)? ([\w./-]+) ENOENT"),
+    (Meaning::Program, r#"exec: "([\w./-]+)": executable file not found"#),
     (Meaning::Table, r#"relation \\?"([\w.]+)\\?" does not exist"#),
     (Meaning::Table, r"no such table: ([\w.]+)"),
     (Meaning::Table, r"[Tt]able ['`]([\w.]+)['`] does(?:n't| not) exist"),
@@ -45,7 +49,7 @@ const MESSAGES: &[(Meaning, &str)] = &[
     (
         Meaning::Variable,
         concat!(
-            r#"\b([A-Z][A-Z\d]*_[A-Z\d_]+)['"`]? (?:env\w* var\w* |setting )?"#,
+            r#"\b([A-Z][A-Z\d]*_[A-Z\d_]+)['"`]? (?:or \S+ )?(?:env\w* var\w* |setting )?"#,
             "(?:(?:is )?not set|is required|is missing|must be set|must not be empty)"
         ),
     ),
@@ -56,6 +60,7 @@ const MESSAGES: &[(Meaning, &str)] = &[
     (Meaning::LocalPort, r#"\.s\.PGSQL\.(\d+)"? failed: No such file"#),
     (Meaning::LocalMysql, r"(?:\[2002\]|/2002\):|mysqli_sql_exception:) No such file"),
     (Meaning::LocalMysql, r"Can't connect to (?:local (?:MySQL )?server|(?:MySQL )?server on '(?:localhost|127\.))"),
+    (Meaning::DatabaseFolder, r"[Uu]nable to open (?:the )?database file|open database because the directory does not"),
     (Meaning::Origin, r"Origin checking failed - https://|HTTP Origin header \(https://\S+ didn't match"),
 ];
 
@@ -91,6 +96,7 @@ impl Symptom {
                 Self::LocalDatabase { port }
             }
             Meaning::LocalMysql => Self::LocalDatabase { port: 3306 },
+            Meaning::DatabaseFolder => Self::DatabaseFolderMissing,
             Meaning::Origin => Self::OriginRefused,
         })
     }
@@ -118,6 +124,8 @@ mod tests {
             ("KeyError: 'MAIL_KEY'", variable("MAIL_KEY")),
             ("ImproperlyConfigured: The SECRET_KEY setting must not be empty.", variable("SECRET_KEY")),
             ("Error: Invariant failed: SESSION_SECRET must be set", variable("SESSION_SECRET")),
+            ("API_KEY or API_KEY_FILE must be set", variable("API_KEY")),
+            ("OperationalError: unable to open database file", Symptom::DatabaseFolderMissing),
             ("Error: connect ECONNREFUSED ::1:6379", local(6379)),
             ("server at \"localhost\" (127.0.0.1), port 5432 failed: Connection refused", local(5432)),
             ("SQLSTATE[HY000] [2002] No such file or directory", local(3306)),

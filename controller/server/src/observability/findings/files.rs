@@ -28,8 +28,25 @@ fn set_aside<'a>(case: &'a Case<'_>) -> impl Iterator<Item = &'a SetAside> {
     case.reports.iter().flat_map(|report| &report.usage.set_aside).filter(|record| record.app == case.app.id)
 }
 
+/// What former servos have written that is about to be set aside.
+fn leaving<'a>(case: &'a Case<'_>) -> impl Iterator<Item = &'a Written> {
+    let former = case.reports.iter().flat_map(|report| &report.usage.observed).filter(|(id, observed)| {
+        let deployment = case.state.deployment(observed.deployment).filter(|one| one.app == case.app.name);
+        deployment.is_some_and(|one| case.app.been_live.contains(&one.release))
+            && case.servos().all(|servo| servo.id != **id)
+            && set_aside(case).all(|record| record.servo != **id)
+    });
+    former.flat_map(|(_, observed)| &observed.written).filter(|written| !has_volume_for(case, written))
+}
+
+fn has_volume_for(case: &Case<'_>, written: &Written) -> bool {
+    let mut volumes = case.release().into_iter().flat_map(|release| release.settings.volumes.values());
+    volumes.any(|volume| written.place_of(written.path.as_ref(), &volume.path).is_some())
+}
+
 fn places<'a>(case: &'a Case<'_>) -> Vec<Place<'a>> {
-    let live = case.all_observed().flat_map(|observed| &observed.written).map(|written| (written, None));
+    let live =
+        case.all_observed().flat_map(|observed| &observed.written).chain(leaving(case)).map(|written| (written, None));
     let kept = set_aside(case).flat_map(|record| record.kept.iter().map(|written| (written, Some(record.at))));
     let mut places = BTreeMap::new();
     for (written, at) in live.chain(kept) {
@@ -67,9 +84,7 @@ fn describe(case: &Case<'_>, Place { written, in_servos, set_aside, until }: &Pl
         let hours = until.since(case.now).as_secs() / 3_600;
         parts.push(format!("set aside for {hours} more hours: {} of earlier servos from {path}", files(*set_aside)));
     }
-    let mut volumes = case.release().into_iter().flat_map(|release| release.settings.volumes.values());
-    let is_on_its_way =
-        *in_servos == 0 && volumes.any(|volume| written.place_of(path.as_ref(), &volume.path).is_some());
+    let is_on_its_way = *in_servos == 0 && has_volume_for(case, written);
     let fix = match is_on_its_way {
         true => "Wait a minute: they move into the volume while the app runs, if its disk has the space".into(),
         false => how_to_keep(case, written, None),
@@ -97,7 +112,7 @@ pub(super) fn how_to_keep(case: &Case<'_>, written: &Written, migrate: Option<&s
     };
     let set = case.command(&format!("settings set {volume}{added}"));
     if !written.is_loose {
-        return format!("{set} makes the folder a volume, with these files in it");
+        return format!("Make the folder a volume, with these files in it: {set}");
     }
     let loose = Vec::from_iter(places(case).iter().map(|place| place.written).filter(|one| one.is_loose));
     let name = |one: &Written| one.path.rsplit('/').next().unwrap_or_default().to_owned();
@@ -120,7 +135,8 @@ fn volume_name(case: &Case<'_>, path: &str) -> String {
     let volumes = case.release().map(|release| release.settings.volumes.clone()).unwrap_or_default();
     let mounted = volumes.iter().find(|(_, volume)| volume.path == path).map(|(name, _)| name.clone());
     let mut name = VolumeSettings::name_for(path);
-    while name.is_empty() || volumes.contains_key(&name) {
+    let stored = case.state.volumes_of(&case.app.name);
+    while name.is_empty() || volumes.contains_key(&name) || stored.is_some_and(|row| row.volumes.contains_key(&name)) {
         name.push('2');
     }
     mounted.unwrap_or(name)

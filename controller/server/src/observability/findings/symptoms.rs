@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 
 use pontoon_api::apps::findings::Finding;
 use pontoon_api::states::FindingCode as Code;
+use pontoon_core::state::host_names::default_host;
+use pontoon_core::traffic::certificates;
 use pontoon_kit::shell::quoted;
 use pontoon_proto::observed::{SetAside, Symptom};
 
@@ -29,6 +31,12 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
         Symptom::RedirectLoop { path } => https(format!("over HTTPS, {path} redirects without end")),
         Symptom::InsecureUrl { url } => https(format!("over HTTPS, its first page uses {url}, which browsers block")),
         Symptom::OriginRefused => https("its output says that it has refused a form from an HTTPS page".into()),
+        Symptom::InsistsOnHttps if may_have_https(case) => return None,
+        Symptom::InsistsOnHttps => {
+            let fix = "Give it a domain with `pontoon domain create`, and a certificate for that; `pontoon dev` needs \
+                       --tls-port. Or turn that redirect off in the app's settings";
+            finding(Code::PageFails, "https", "it sends visitors to HTTPS, but has no such address".into(), fix.into())
+        }
         Symptom::LocalUrl { url } => {
             let set = case.command("env set NAME=URL");
             let fix = format!(
@@ -46,7 +54,8 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
             let set = case.command("settings set build=COMMAND start=COMMAND");
             let fix = format!(
                 "If it comes from a package, add that to the app's dependencies for production, and deploy again. If \
-                 it is the app's own, check what builds and starts the app: {set}"
+                 it is the app's own, check that no ignore file leaves it out, and what builds and starts the app: \
+                 {set}"
             );
             missing(Code::MissingModule, "module", name, fix)
         }
@@ -54,7 +63,7 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
             let set = case.command("settings set start=COMMAND");
             let fix = format!(
                 "Add it to the app's dependencies for production, or Debian's package to a file named Aptfile. Or \
-                 start the app without it: {set}"
+                 change the command that calls it: {set} (or release=COMMAND)"
             );
             missing(Code::MissingModule, "program", name, fix)
         }
@@ -67,6 +76,12 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
             let set = || format!("Set it with {}", case.command(&format!("env set {name}=VALUE")));
             missing(Code::MissingVariable, "variable", name, databases::how_to_get(case, name).unwrap_or_else(set))
         }
+        Symptom::DatabaseFolderMissing => {
+            let set = case.command("settings set volume.data=/app/FOLDER");
+            let fix =
+                format!("Its folder is probably missing. Find that in the app's settings, and make it a volume: {set}");
+            finding(Code::NoVolume, "", "its output says that it cannot open its SQLite file".into(), fix)
+        }
         Symptom::OtherVersions { volume } => {
             let folder = format!("{volume}/{}", SetAside::OTHER_VERSIONS);
             let evidence =
@@ -77,6 +92,11 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
         }
         Symptom::AssetMissing { .. } | Symptom::AssetOfWrongType { .. } | Symptom::Unknown => return None,
     })
+}
+
+/// A proxy in front of its own domain may provide that.
+fn may_have_https(Case { state, app, .. }: &Case<'_>) -> bool {
+    state.edge().domains_of(&app.name).next().is_some() || certificates::is_expected(state, &default_host(state, app))
 }
 
 fn wrong_address(case: &Case<'_>, port: u16, addresses: &BTreeSet<SocketAddr>) -> Finding {
