@@ -106,7 +106,7 @@ pub(super) fn actions(Servo { app, id, state, one_off, exit, .. }: &Servo) -> Ma
     let stop = Form::new(Endpoint::EndOneOff, format!("/apps/{app}/servos/stop"), "Stop").item(id);
     html! {
         @if *state == ServoState::Ready { (ui::offer(Endpoint::OpenTerminal, format!("/apps/{app}/servos/{id}/terminal"), "Terminal")) }
-        @if one_off.is_none() { (replace.dialog("Its connections end, and its successor lacks the files outside volumes.")) }
+        @if one_off.is_none() { (replace.dialog("Its connections end, and only the files in volumes stay.")) }
         @else if exit.is_none() { (stop.ask("Its command is interrupted wherever it is.")) }
     }
 }

@@ -9,9 +9,6 @@ use crate::pages::prelude::*;
 
 const VOLUMES: &str = "volumes";
 
-/// The stored settings that the form has shown, as JSON. What is left as it was does not undo the changes of others.
-const SHOWN: &str = "shown";
-
 type Used = BTreeMap<SettingKey, Setting>;
 
 pub(super) fn routes() -> Routes {
@@ -61,7 +58,12 @@ pub(crate) fn fields(stored: &StoredSettings, used: &Used) -> Vec<Field> {
 }
 
 pub(super) fn add_to(form: Form, settings: &AppSettings) -> Form {
-    form.hidden(SHOWN, serde_json::json!(settings.stored)).fields(fields(&settings.stored, used(settings)))
+    form.version(version_of(&settings.stored)).fields(fields(&settings.stored, used(settings)))
+}
+
+fn version_of(stored: &StoredSettings) -> u64 {
+    let [a, b, c, d, ..] = pontoon_model::Digest::of_json(stored).0;
+    u32::from_be_bytes([a, b, c, d]).into()
 }
 
 pub(crate) fn entered(form: &Submitted) -> Answer<StoredSettings> {
@@ -90,21 +92,23 @@ pub(super) fn check_has_effect(used: &Used, key: &SettingKey) -> Answer<()> {
 /// `None` if the form has none of the fields.
 pub(super) async fn change(form: &Submitted, app: &AppName, deploy: DeployedCode) -> Answer<Option<ChangeSettings>> {
     let is_sent = |key: &SettingKey| form.pairs().any(|(name, _)| name == field_of(key));
-    let entered = entered(form)?;
-    if entered.is_empty() && !SettingKey::FIXED.iter().any(is_sent) {
+    let set = entered(form)?;
+    if set.is_empty() && !SettingKey::FIXED.iter().any(is_sent) {
         return Ok(None);
     }
     let now = form.send(call::show_settings(app)).await?;
-    let shown: StoredSettings = serde_json::from_str(form.raw(SHOWN)).unwrap_or_else(|_| now.stored.clone());
-    let is_changed = |key: &SettingKey| is_sent(key) && entered.get(key) != shown.get(key);
-    let mut set = now.stored.clone();
-    set.retain(|key, _| !is_changed(key));
-    set.extend(entered.clone().into_iter().filter(|(key, _)| is_changed(key)));
+    let shown = form.version(Endpoint::ChangeSettings)?.or(form.version(Endpoint::RetryBuild)?);
+    if shown.is_some_and(|shown| shown != version_of(&now.stored)) {
+        return Err(Failure::new(
+            http::StatusCode::CONFLICT,
+            "The settings have changed meanwhile. Nothing was saved.",
+        ));
+    }
     for (key, _) in set.iter().filter(|(key, value)| now.stored.get(key) != Some(value)) {
         check_has_effect(used(&now), key)?;
     }
     let known = std::collections::BTreeSet::from_iter(now.stored.into_keys().chain(SettingKey::FIXED));
-    let unset = known.into_iter().filter(|key| !set.contains_key(key)).collect();
+    let unset = known.into_iter().filter(|key| is_sent(key) && !set.contains_key(key)).collect();
     Ok(Some(ChangeSettings { set, unset, deploy }))
 }
 
