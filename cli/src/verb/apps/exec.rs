@@ -102,7 +102,8 @@ pub(super) async fn default_servo(session: &Session, app: &AppName) -> anyhow::R
 /// A web servo that is ready, or else another one.
 fn choose(app: &AppName, servos: &[Servo]) -> anyhow::Result<ServoId> {
     let ready = || servos.iter().filter(|servo| servo.state == ServoState::Ready && servo.one_off.is_none());
-    match ready().find(|servo| servo.process == ProcessName::web()).or_else(|| ready().next()) {
+    let unhealthy = servos.iter().find(|servo| servo.state == ServoState::Unhealthy);
+    match ready().find(|servo| servo.process == ProcessName::web()).or_else(|| ready().next()).or(unhealthy) {
         Some(servo) => Ok(servo.id),
         None => bail!(
             "no servo of {app} is ready; `pontoon ps --app {app}` shows them, and `pontoon run` starts a new one for a command"
