@@ -13,6 +13,7 @@ use pontoon_model::{ServoId, ServoStatus};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::observability::observer::is_installer;
 use crate::runtime::Runtime;
 use crate::runtime::exec::Exec;
 
@@ -248,10 +249,10 @@ enum NoAnswer {
     Nothing(String),
 }
 
-/// The path in a `Location` header, unless that leads to another host or to HTTPS.
+/// The path in a `Location` header, unless that leads to another host, to HTTPS or to an installer.
 fn own_path<'a>(location: &'a str, host: &str) -> Option<&'a str> {
     let path = location.strip_prefix("http://").map_or(Some(location), |rest| rest.strip_prefix(host))?;
-    Some(path).filter(|path| path.starts_with('/') && !path.starts_with("//"))
+    Some(path).filter(|path| path.starts_with('/') && !path.starts_with("//") && !is_installer(path))
 }
 
 async fn get(stream: TcpStream, path: &str, host: &str) -> Result<Response<()>, NoAnswer> {

@@ -25,7 +25,8 @@ const DATA_FOLDERS: &str = "data storage files content instance";
 /// Nobody means to keep what is in these.
 const SKIPPED: &str = ".cache .next .npm .pm2 .pontoon .venv __pycache__ _cache cache caches flask_session framework \
                        log logs node_modules run sessions site-packages staticfiles temp templates_c tmp";
-const SKIPPED_ENDINGS: &str = "cache lock log pid pyc";
+/// Not `lock`: such a file may be all that keeps an installer closed.
+const SKIPPED_ENDINGS: &str = "cache log pid pyc";
 /// A volume in the place of such files would hide those of later releases.
 const CODE_ENDINGS: &str = "cjs css go jar js mjs php prisma py rb sql ts";
 /// Without a first look, a servo is taken to have started within this time.
@@ -104,9 +105,16 @@ impl Writable {
             return false;
         }
         let started_at = self.started_at.get().copied().unwrap_or(self.created_at.plus(LONGEST_START));
-        // An upload may keep an older time of modification.
         let changed_at = metadata.ctime() * 1_000 + metadata.ctime_nsec() / 1_000_000;
-        is_in_uploads(path) || (changed_at >= started_at.0.cast_signed() && !has_ending(path, SKIPPED_ENDINGS))
+        let is_new = changed_at >= started_at.0.cast_signed() && !has_ending(path, SKIPPED_ENDINGS);
+        // An upload may keep an older time of modification.
+        let is_among_data = !is_code(path) && path.iter().any(|name| is_one_of(name, DATA_FOLDERS));
+        is_in_uploads(path) || (is_new && (is_among_data || self.has_own_content(metadata)))
+    }
+
+    /// A change of its mode or owner also copies a file of the image into the layer.
+    fn has_own_content(&self, file: &std::fs::Metadata) -> bool {
+        file.mtime() >= (self.created_at.0 / 1_000).cast_signed()
     }
 
     /// The folder above a file that is best made a volume: the highest that is for data, so that it also has what the
@@ -116,7 +124,7 @@ impl Writable {
         let allowed = file.ancestors().skip(1).filter(|folder| folder.to_str().is_some_and(is_allowed));
         let above = Vec::from_iter(allowed.filter_map(|folder| Some((folder, folder.file_name()?))));
         let for_data = above.iter().rev().filter(|(folder, name)| {
-            is_one_of(name, UPLOADS) || is_one_of(name, DATA_FOLDERS) || self.shipped(folder, root) == Shipped::Nothing
+            is_named_for_data(name) || (!is_generated(name) && self.shipped(folder, root) == Shipped::Nothing)
         });
         let lasting = above.iter().find(|(_, name)| !is_generated(name));
         let candidates = for_data.chain(lasting).chain(above.first());
@@ -131,7 +139,8 @@ impl Writable {
         let Some(whole) = root.and_then(|root| root.below(folder).ok()) else { return Shipped::Files };
         let is_shipped = |path: &Path| {
             let is_placeholder = is_hidden(path) || path.file_name().is_some_and(|name| is_one_of(name, PLACEHOLDERS));
-            !is_placeholder && !self.layer_of(path).is_some_and(|(layer, path)| layer.has(path))
+            let in_layer = self.layer_of(path).and_then(|(layer, path)| layer.file(path).ok()?.metadata().ok());
+            !is_placeholder && !in_layer.is_some_and(|file| self.has_own_content(&file))
         };
         let mut entries = whole.entries().take(MOST_SIBLINGS).map(|(name, _)| folder.join(name));
         let shipped = if entries.any(|path| is_code(&path) && is_shipped(&path)) {
@@ -143,6 +152,12 @@ impl Writable {
         };
         *known.entry(folder.to_owned()).or_insert(shipped)
     }
+}
+
+/// Also as in `wp-content` and `user_uploads`.
+fn is_named_for_data(name: &OsStr) -> bool {
+    let last_word = OsStr::new(name.to_str().and_then(|name| name.rsplit(['-', '_']).next()).unwrap_or_default());
+    is_one_of(last_word, UPLOADS) || is_one_of(last_word, DATA_FOLDERS)
 }
 
 fn is_hidden(path: &Path) -> bool {
@@ -210,7 +225,7 @@ pub(crate) mod tests {
     #[test]
     fn files_are_grouped_by_the_folder_that_can_be_a_volume() {
         for (written, image, expected) in [
-            ("app/photos/2026/12/a.png app/photos/2027/01/b.png", "", "/app/photos/"),
+            ("app/photos/2026/12/a.png app/photos/2027/01/b.png", "app/photos/logo.png", "/app/photos/"),
             ("app/data/pages/a app/data/users/b.php", "app/data/index.php", "/app/data/"),
             (
                 "app/a.db app/a.db-wal app/public/uploads/tmp/a.log",
@@ -218,6 +233,7 @@ pub(crate) mod tests {
                 "/app/a.db /app/public/uploads/",
             ),
             ("app/site/pages/one/text= app/site/users/a.php", "app/site/.keep", "/app/site/"),
+            ("app/my-content/users/a app/install.lock", "app/my-content/a.png", "/app/install.lock /app/my-content/"),
             ("app/prisma/dev.db", "app/prisma/schema.prisma", "/app/prisma/dev.db"),
             ("app/data/notes/a", "app/data/models.py", "/app/data/notes/"),
             ("tmp/uploads/a app/cache/a.db app/out.log app/.bash_history", "", ""),
@@ -228,7 +244,14 @@ pub(crate) mod tests {
 
     #[test]
     fn what_is_written_at_the_start_counts_only_by_its_name() {
-        let now = pontoon_kit::clock::unix_millis();
+        let now = pontoon_kit::clock::unix_millis() - 5_000;
         assert_eq!(places("app/dist/a.js srv/pg/PG_VERSION app/media/a", "srv/other", now), "/srv/pg/ /app/media/");
+    }
+
+    #[test]
+    fn a_file_of_the_image_that_only_has_another_mode_is_no_data() {
+        let layer = folder_with("app/README.md");
+        fs::File::open(layer.path().join("app/README.md")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        assert_eq!(Writable::new(vec![(layer.path().into(), "/".into())], Timestamp(5_000)).search(None, 9), []);
     }
 }

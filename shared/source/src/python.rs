@@ -131,13 +131,8 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
                      0.0.0.0:$PORT --chdir {folder} PROJECT.wsgi`, and add gunicorn to its packages"
                 ));
             }
-            if let Some(toml::Value::Table(scripts)) = project(files).as_ref().and_then(|project| project.get("scripts")) {
-                let names = crate::listed(&Vec::from_iter(scripts.keys()));
-                let build = if files.has_file("requirements.txt") { "the build command `pip install .`" } else { "the build" };
-                return SourceError::Bad(format!(
-                    "this is a Python app, but it has no start command. Its pyproject.toml declares programs, and \
-                     {build} installs them: {names}. Write the one that serves on 0.0.0.0:$PORT into a Procfile"
-                ));
+            if let Some(error) = only_programs(files) {
+                return error;
             }
             SourceError::Bad(
                 "this is a Python app, but it has no start command: looked for a Procfile, for [processes] in \
@@ -179,6 +174,16 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     let (server, _, command) = named.unwrap_or(&servers[0]);
     let because = format!("{kind} app {target}, {server}");
     Ok(started(command.clone(), because, named.is_none().then_some(server)))
+}
+
+/// Nothing says which of them serves, or how it takes its address.
+fn only_programs(files: &Inspection) -> Option<SourceError> {
+    let names = crate::listed(&Vec::from_iter(project(files)?.get("scripts")?.as_table()?.keys()));
+    let build = if files.has_file("requirements.txt") { "the build command `pip install .`" } else { "the build" };
+    Some(SourceError::Bad(format!(
+        "this is a Python app, but it has no start command. Its pyproject.toml declares programs, and {build} \
+         installs them: {names}. Write the one that serves on 0.0.0.0:$PORT into a Procfile"
+    )))
 }
 
 fn served(files: &Inspection, has: impl Fn(&str) -> bool, has_script: bool) -> Option<Served> {

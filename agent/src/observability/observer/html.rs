@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn only_what_a_browser_would_use_is_found() {
-        let page = r#"é<!-- <img src=a> --><SCRIPT defer SRC='b?x=1&amp;y'>"<img src=c>"</SCRIPT><img :src="d" data-src=e>
+        let page = r#"é<!-- <img src=a> --><SCRIPT defer SRC='b?x=1&amp;y'>"<img src=c>"</SCRIPT>
+            <img :src="d" data-src=e>
             <link title="a > b" href=f rel=stylesheet><link rel=icon href=g><img src="{{ h }}"><template><img src=i>"#;
         assert_eq!(urls(page), [(Use::Script, "b?x=1&y".into()), (Use::Style, "f".into())]);
     }

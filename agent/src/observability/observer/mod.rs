@@ -24,6 +24,7 @@ use crate::host::folder::Folder;
 use crate::runtime::{Insides, Runtime};
 use connections::Connections;
 use output::Output;
+pub(crate) use page::is_installer;
 use visitor::Visitor;
 
 /// Between two looks at the sockets of a servo that is not ready yet.

@@ -35,6 +35,7 @@ pub(super) async fn visit(visitor: &Visitor<'_>, expects_page: bool) -> Vec<Symp
         }
         match response.headers().get(LOCATION).and_then(|location| url.join(location.to_str().ok()?).ok()) {
             Some(next) if is_local(visitor, &next) => return vec![Symptom::LocalUrl { url: shown(&next) }],
+            Some(next) if is_installer(next.path()) => return Vec::new(),
             Some(next) if response.status().is_redirection() && is_own(visitor, &next) => url = next,
             _ => return Vec::new(),
         }
@@ -49,6 +50,12 @@ pub(super) async fn visit_with_http(visitor: &Visitor<'_>) -> Option<Symptom> {
     let response = visitor.get(Get { url, accept: "text/html", cookies: "", kept: 0 }).await?;
     let next = url.join(response.headers().get(LOCATION)?.to_str().ok()?).ok()?;
     (is_own(visitor, &next) && next.scheme() == "https").then_some(Symptom::InsistsOnHttps)
+}
+
+/// An installer may give itself to its first visitor, who must be the app's owner.
+pub(crate) fn is_installer(path: &str) -> bool {
+    let names = ["setup", "install", "installer", "installation"];
+    path.split(['/', '.', '-', '?']).any(|word| names.iter().any(|name| word.eq_ignore_ascii_case(name)))
 }
 
 fn is_failure(response: &Response<Vec<u8>>, expects_page: bool) -> bool {
@@ -154,7 +161,8 @@ pub(super) mod tests {
     #[tokio::test]
     async fn what_would_stop_a_visitor_is_a_symptom() {
         let style = "200 X|content-type: text/css; charset=utf-8||";
-        let cases: [(&[(&str, &str)], &str); 11] = [
+        let cases: [(&[(&str, &str)], &str); 12] = [
+            (&[("GET / ", "302 X|location: setup.php||"), ("", "500 X||")], "[]"),
             (&[("proto: https", "500 X||"), ("", "301 X|location: https://shop/||")], "PageFails"),
             (&[("", "301 X|location: https://shop/||")], "RedirectLoop"),
             (&[("cookie: a=1", &page("")), ("", "302 X|set-cookie: a=1; Secure|location: /||")], "[]"),

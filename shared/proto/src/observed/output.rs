@@ -53,6 +53,8 @@ const MESSAGES: &[(Meaning, &str)] = &[
             "(?:(?:is )?not set|is required|is missing|must be set|must not be empty)"
         ),
     ),
+    // As the package envalid lists them, also in colour.
+    (Meaning::Variable, r"^ +(?:\x1b\[\d+m)?([A-Z]+_[A-Z\d_]+)(?:\x1b\[\d+m)?: undefined"),
     (Meaning::SecretKey, r"because no secret key was set|A secret key is required to use CSRF"),
     (Meaning::LocalPort, r"(?:ECONNREFUSED|111 connecting to|Connection to) (?:localhost|127\.0\.0\.1|::1):(\d+)"),
     (Meaning::LocalPort, r"dial tcp (?:127\.0\.0\.1|\[::1\]):(\d+): connect: connection refused"),
@@ -126,6 +128,7 @@ mod tests {
             ("Error: Invariant failed: SESSION_SECRET must be set", variable("SESSION_SECRET")),
             ("API_KEY or API_KEY_FILE must be set", variable("API_KEY")),
             ("OperationalError: unable to open database file", Symptom::DatabaseFolderMissing),
+            ("    \x1b[34mJWT_SECRET\x1b[0m: undefined", variable("JWT_SECRET")),
             ("Error: connect ECONNREFUSED ::1:6379", local(6379)),
             ("server at \"localhost\" (127.0.0.1), port 5432 failed: Connection refused", local(5432)),
             ("SQLSTATE[HY000] [2002] No such file or directory", local(3306)),

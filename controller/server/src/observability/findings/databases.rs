@@ -76,12 +76,11 @@ fn empty(case: &Case<'_>, attached: &Attached<'_>) -> Option<Finding> {
     if attached.content != Content::Empty {
         return None;
     }
-    let (mut evidence, mut fix) = (format!("{} has no tables", attached.service), how_to_migrate(case));
+    let mut evidence = format!("{} has no tables", attached.service);
     if unused_for(case, attached).is_some() {
         evidence += ", and the app has not connected to it yet";
-        fix = format!("{}. {fix}", how_to_use(attached));
     }
-    Some(finding(Code::DatabaseEmpty, attached.service.as_str(), evidence, fix))
+    Some(finding(Code::DatabaseEmpty, attached.service.as_str(), evidence, how_to_migrate(case)))
 }
 
 fn how_to_use(Attached { service, variable, .. }: &Attached<'_>) -> String {
@@ -116,7 +115,17 @@ pub(super) fn on_localhost(case: &Case<'_>, port: u16) -> Option<Finding> {
     ))
 }
 
+/// Migrations do not help an app that uses another database.
 pub(super) fn how_to_migrate(case: &Case<'_>) -> String {
+    let may_be_unused = |one: &&Attached<'_>| {
+        let is_sql = case.state.service(one.service).is_some_and(|service| service.variable == "DATABASE_URL");
+        is_sql && (case.app.live.is_none() || unused_for(case, one).is_some())
+    };
+    let first = case.attached.iter().find(may_be_unused).map(|one| format!("{}. ", how_to_use(one)));
+    first.unwrap_or_default() + &how_to_run_migrations(case)
+}
+
+fn how_to_run_migrations(case: &Case<'_>) -> String {
     let known = case.all_observed().find_map(|observed| observed.migrate_command.as_deref());
     let mut places = case.all_observed().flat_map(|observed| &observed.written);
     if let Some(place) = places.find(|place| place.database.is_some()) {

@@ -65,8 +65,8 @@ pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
     findings.extend(set_aside(case).filter(|record| record.lost > 0).map(|SetAside { servo, lost, .. }| {
         let (bytes, count) = (SetAside::MOST_BYTES, SetAside::MOST_FILES);
         let evidence = format!(
-            "there was no room to set aside {} of servo {servo}: a host keeps up to {bytes} in {count} files of an app, \
-             if its disk has the space",
+            "there was no room to set aside {} of servo {servo}: a host keeps up to {bytes} in {count} files of an \
+             app, if its disk has the space",
             files(*lost)
         );
         finding(Code::FilesLost, &servo.to_string(), evidence, "They cannot be brought back; use a volume".into())
