@@ -126,6 +126,7 @@ enum Event {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all messages are records")]
 enum Message {
     Record {
         at: u64,
