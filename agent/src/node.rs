@@ -258,7 +258,7 @@ async fn run_on(
     let (assigned_tags, tags) = watch::channel(Arc::default());
     let (checks, tag_checks) = watch::channel(Vec::new());
     parts.spawn_boxed(image_tags::check(Arc::clone(&runtime), tags, checks, parts_end.clone()));
-    let (shelf, lag) = (Arc::new(Shelf::new(folders.volumes())), lag.subscribe());
+    let (shelf, lag) = (runtime.shelf().unwrap_or_else(|| Arc::new(Shelf::new(folders.volumes()))), lag.subscribe());
     let meter = Meter {
         runtime: Arc::clone(&runtime),
         disks: measured_disks,

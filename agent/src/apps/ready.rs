@@ -43,6 +43,9 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// take less.
 const UNHEALTHY_AFTER: Duration = Duration::from_secs(60);
 
+const WITHOUT_ANSWER: &str = ". A server whose workers fail or hang does that, and its output says why. An app that \
+                              does not speak HTTP needs `pontoon settings set health=tcp`";
+
 /// How to check a servo.
 #[derive(Debug, Clone)]
 pub struct Check {
@@ -165,8 +168,7 @@ impl Check {
             // A gRPC server closes connections that do not start with HTTP/2.
             (Err(NoAnswer::Nothing(_)), false) if self.speaks_http2().await => Health::Good,
             (Err(NoAnswer::Nothing(why)), strict) => {
-                let next =
-                    if strict { "" } else { "; if the app does not speak HTTP, run `pontoon settings set health=tcp`" };
+                let next = if strict { "" } else { WITHOUT_ANSWER };
                 Health::Bad(format!("GET {path} {why}{next}"), None)
             }
         }

@@ -104,29 +104,41 @@ impl Folder {
 
     /// The regular files among the first `most` entries, with this folder as `path`. Those of a folder come before
     /// those below it.
-    pub(crate) fn files(&self, path: &Path, mut most: usize, enters: &dyn Fn(&Path) -> bool) -> Vec<Listed> {
-        let mut found = Vec::new();
-        self.collect(path, &mut most, enters, &mut found);
-        found
+    pub(crate) fn files(&self, path: &Path, most: usize, enters: &dyn Fn(&Path) -> bool) -> Vec<Listed> {
+        self.walk(path, most, enters).files
     }
 
-    fn collect(&self, path: &Path, left: &mut usize, enters: &dyn Fn(&Path) -> bool, found: &mut Vec<Listed>) {
-        let mut entries = Vec::from_iter(self.entries().take(*left));
-        *left -= entries.len();
+    /// Like [`Self::files`].
+    pub(crate) fn walk(&self, path: &Path, most: usize, enters: &dyn Fn(&Path) -> bool) -> Walk {
+        let mut walk = Walk { files: Vec::new(), is_incomplete: false, entries_left: most };
+        self.collect(path, enters, &mut walk);
+        walk
+    }
+
+    fn collect(&self, path: &Path, enters: &dyn Fn(&Path) -> bool, walk: &mut Walk) {
+        let mut entries = Vec::from_iter(self.entries().take(walk.entries_left));
+        walk.entries_left -= entries.len();
+        walk.is_incomplete |= walk.entries_left == 0;
         entries.sort_by(|(a, of_a), (b, of_b)| (of_a.is_dir(), a).cmp(&(of_b.is_dir(), b)));
         for (name, metadata) in entries {
             let path = path.join(&name);
             if metadata.is_file() {
-                found.push(Listed { path, metadata });
-            } else if metadata.is_dir()
-                && path.iter().count() < MOST_DEPTH
-                && enters(&path)
-                && let Ok(inner) = self.below(name)
-            {
-                inner.collect(&path, left, enters, found);
+                walk.files.push(Listed { path, metadata });
+            } else if metadata.is_dir() && enters(&path) {
+                match self.below(name) {
+                    Ok(inner) if path.iter().count() < MOST_DEPTH => inner.collect(&path, enters, walk),
+                    _ => walk.is_incomplete = true,
+                }
             }
         }
     }
+}
+
+pub(crate) struct Walk {
+    pub(crate) files: Vec<Listed>,
+    /// It has reached a limit, or a folder that cannot be opened.
+    pub(crate) is_incomplete: bool,
+    entries_left: usize,
 }
 
 pub(crate) struct Listed {

@@ -17,9 +17,14 @@ struct Listener {
     inode: u64,
 }
 
+/// False if it has ended, or the agent does not see Docker's processes.
+pub(super) fn is_in_container(pid: i64, id: &str) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/cgroup")).is_ok_and(|groups| groups.contains(id))
+}
+
 /// `pid` is the first process of the container `id`. `None` if the agent does not see Docker's processes.
 pub(super) fn of_container(id: &str, pid: u32, has_host_network: bool) -> Option<Vec<SocketAddr>> {
-    let is_inside = |pid| fs::read_to_string(format!("/proc/{pid}/cgroup")).is_ok_and(|groups| groups.contains(id));
+    let is_inside = |pid: u32| is_in_container(pid.into(), id);
     if !is_inside(pid) {
         return None;
     }

@@ -393,6 +393,11 @@ pub trait Runtime: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(())))
     }
 
+    /// Where it sets files aside, if it does.
+    fn shelf(&self) -> Option<Arc<set_aside::Shelf>> {
+        None
+    }
+
     /// Freezes all processes of a servo, or lets them continue.
     fn set_paused(&self, servo: ServoId, _paused: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(std::future::ready(Err(RuntimeError::Unusable(format!(

@@ -35,6 +35,14 @@ const LONGEST_START: Duration = Duration::from_secs(60);
 const PLACEHOLDERS: &str = "index.htm index.html index.php README README.md";
 /// Of a folder, in the search for what its image has there.
 const MOST_SIBLINGS: usize = 500;
+/// Of the folders whose content in the image is remembered.
+const MOST_REMEMBERED: usize = 2_000;
+
+pub(crate) struct Found {
+    /// Databases come first.
+    pub(crate) places: Vec<Written>,
+    pub(super) is_incomplete: bool,
+}
 
 /// The folders of the host that have what a container writes.
 #[derive(Debug, Default)]
@@ -73,14 +81,16 @@ impl Writable {
         Some((Folder::open(layer).ok()?, path))
     }
 
-    /// Databases come first. `root` has all files of the container, while it runs.
-    pub(crate) fn search(&self, root: Option<&Folder>, most_entries: usize) -> Vec<Written> {
+    /// `root` has all files of the container, while it runs.
+    pub(crate) fn search(&self, root: Option<&Folder>, most_entries: usize) -> Found {
         let mut places = BTreeMap::<PathBuf, Written>::new();
         let enters = |path: &Path| !path.iter().any(|name| is_one_of(name, SKIPPED)) || is_in_uploads(path);
         let layers = self.layers.iter().filter(|(_, inside)| enters(inside));
-        let files =
-            layers.flat_map(|(layer, inside)| Some(Folder::open(layer).ok()?.files(inside, most_entries, &enters)));
-        for Listed { path, metadata } in files.flatten().filter(|file| self.is_data(file)) {
+        let opened = layers.filter_map(|(layer, inside)| Some((Folder::open(layer).ok()?, inside)));
+        let walks = Vec::from_iter(opened.map(|(layer, inside)| layer.walk(inside, most_entries, &enters)));
+        let is_incomplete = walks.iter().any(|walk| walk.is_incomplete);
+        let files = walks.into_iter().flat_map(|walk| walk.files);
+        for Listed { path, metadata } in files.filter(|file| self.is_data(file)) {
             let path = without_journal_ending(&path);
             let known = path.ancestors().find(|above| places.contains_key(*above));
             let place = known.or_else(|| self.folder_for(&path, root)).unwrap_or(&path);
@@ -94,7 +104,7 @@ impl Writable {
         }
         let mut places = Vec::from_iter(places.into_values());
         places.sort_by_key(|written| (written.database.is_none(), !written.has_uploads));
-        places
+        Found { places, is_incomplete }
     }
 
     fn is_data(&self, Listed { path, metadata }: &Listed) -> bool {
@@ -150,7 +160,10 @@ impl Writable {
         } else {
             Shipped::Nothing
         };
-        *known.entry(folder.to_owned()).or_insert(shipped)
+        if known.len() < MOST_REMEMBERED {
+            known.insert(folder.to_owned(), shipped);
+        }
+        shipped
     }
 }
 
@@ -218,7 +231,7 @@ pub(crate) mod tests {
         let (layer, root) = (folder_with(written), folder_with(&format!("{written} {image}")));
         std::os::unix::fs::symlink(root.path(), layer.path().join("link")).unwrap();
         let writable = Writable::new(vec![(layer.path().into(), "/".into())], Timestamp(created_at));
-        let found = writable.search(Some(&Folder::open(root.path()).unwrap()), 100);
+        let found = writable.search(Some(&Folder::open(root.path()).unwrap()), 100).places;
         Vec::from_iter(found.iter().map(|one| format!("{}{}", one.path, if one.is_loose { "" } else { "/" }))).join(" ")
     }
 
@@ -252,6 +265,6 @@ pub(crate) mod tests {
     fn a_file_of_the_image_that_only_has_another_mode_is_no_data() {
         let layer = folder_with("app/README.md");
         fs::File::open(layer.path().join("app/README.md")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-        assert_eq!(Writable::new(vec![(layer.path().into(), "/".into())], Timestamp(5_000)).search(None, 9), []);
+        assert_eq!(Writable::new(vec![(layer.path().into(), "/".into())], Timestamp(5_000)).search(None, 9).places, []);
     }
 }

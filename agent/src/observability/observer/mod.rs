@@ -18,7 +18,7 @@ use pontoon_model::{ServoId, ServoSpec, ServoStatus, Timestamp};
 use pontoon_proto::USAGE_EVERY;
 use pontoon_proto::observed::{Observed, SetAside, Symptom, Written};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::host::folder::Folder;
 use crate::runtime::{Insides, Runtime};
@@ -29,6 +29,8 @@ use visitor::Visitor;
 
 /// Between two looks at the sockets of a servo that is not ready yet.
 const WHILE_STARTING: Duration = Duration::from_secs(1);
+/// Between two visits of its page.
+const VISITS_WHILE_STARTING: Duration = Duration::from_secs(5);
 /// How long it stays known why a servo never became ready.
 const FAILURE_KEPT: Duration = Duration::from_hours(1);
 /// How long it stays known what a servo has written, while it stops and its files are copied.
@@ -94,12 +96,11 @@ impl Observer {
             self.publish(last, Observed { since: Some(now()), ..Observed::default() });
             return std::future::pending().await;
         };
+        // Unattended restarts rely on this, and the first visit may take long.
+        let (written, _) = self.files(&insides).await;
+        self.publish(last, Observed { written, ..Observed::default() });
         let mut connections = Connections::watch(&self.spec, &insides).await;
-        let mut status = self.status.clone();
-        while timeout(WHILE_STARTING, async { status.wait_for(ServoStatus::is_up).await.is_ok() }).await.is_err() {
-            let symptoms = self.wrong_address().await.into_iter().chain(connections.refused()).collect();
-            self.publish(last, Observed { symptoms, ..Observed::default() });
-        }
+        self.observe_start(last, &insides, &mut connections).await;
         let (mut output, mut visit) = (Output::new(now()), None);
         let source = insides.process.as_ref().and_then(|process| Folder::open(process.join("cwd")).ok());
         let migrate_command = source.and_then(|source| pontoon_source::migrations::command(&|path| source.has(path)));
@@ -129,6 +130,42 @@ impl Observer {
             self.publish(last, observed);
             next_tick(USAGE_EVERY).await;
         }
+    }
+
+    /// Returns when the servo is up.
+    async fn observe_start(&self, last: &mut Observed, insides: &Arc<Insides>, connections: &mut Connections) {
+        let looking = async {
+            let (mut page, mut visited_at) = (None, Instant::now());
+            loop {
+                sleep(WHILE_STARTING).await;
+                let elsewhere = self.wrong_address().await;
+                let symptoms = elsewhere.into_iter().chain(connections.refused()).chain(page.clone()).collect();
+                self.publish(last, Observed { symptoms, written: self.files(insides).await.0, ..Observed::default() });
+                if page.is_none() && visited_at.elapsed() >= VISITS_WHILE_STARTING {
+                    (page, visited_at) = (self.failing_page().await, Instant::now());
+                }
+            }
+        };
+        let mut status = self.status.clone();
+        tokio::select! {
+            () = looking => {}
+            true = async { status.wait_for(ServoStatus::is_up).await.is_ok() } => {}
+        }
+        self.publish(last, Observed { written: last.written.clone(), ..Observed::default() });
+    }
+
+    /// Whether its health check asks for its first page.
+    fn expects_page(&self) -> bool {
+        self.spec.health.path.is_none() && self.spec.health_command.is_none()
+    }
+
+    /// With 502 and 503, apps say that they are still starting.
+    async fn failing_page(&self) -> Option<Symptom> {
+        if !self.expects_page() {
+            return None;
+        }
+        let symptoms = page::visit(&Visitor::new(self.address?, self.spec.check_host.as_ref()?), false).await;
+        symptoms.into_iter().find(|symptom| matches!(symptom, Symptom::PageFails { status: 500, .. }))
     }
 
     async fn insides(&self) -> Option<Insides> {
@@ -176,7 +213,7 @@ impl Observer {
         let mut symptoms = BTreeSet::new();
         if let (Some(address), Some(host)) = (self.address, &self.spec.check_host) {
             let visitor = Visitor::new(address, host);
-            let expects_page = self.spec.health.path.is_none() && self.spec.health_command.is_none();
+            let expects_page = self.expects_page();
             let (page, files) = tokio::join!(page::visit(&visitor, expects_page), exposed::probe(&visitor, insides));
             symptoms.extend(page.into_iter().chain(files));
             symptoms.extend(page::visit_with_http(&visitor).await);
@@ -188,7 +225,7 @@ impl Observer {
         let (insides, volumes) = (Arc::clone(insides), Vec::from_iter(self.spec.volumes.keys().cloned()));
         let search = move || {
             let root = insides.process.as_ref().and_then(|process| Folder::open(process.join("root")).ok());
-            let mut written = insides.writable.search(root.as_ref(), MOST_ENTRIES);
+            let mut written = insides.writable.search(root.as_ref(), MOST_ENTRIES).places;
             written.truncate(MOST_NAMED);
             let has_versions = |volume: &String| {
                 root.as_ref().is_some_and(|root| root.has(Path::new(volume).join(SetAside::OTHER_VERSIONS)))

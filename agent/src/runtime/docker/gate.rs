@@ -109,7 +109,9 @@ impl DockerRuntime {
         let has_own_processes = container.host_config?.pid_mode.is_none_or(|mode| mode.is_empty());
         let pid = container.state?.pid.filter(|_| has_own_processes)?;
         let process = pidfd_open(Pid::from_raw(pid.try_into().ok()?)?, PidfdFlags::empty()).ok()?;
-        fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?.find(&container.id?)?;
+        if !crate::runtime::listeners::is_in_container(pid, &container.id?) {
+            return None;
+        }
         #[expect(
             deprecated,
             reason = "its successor is `unsafe` for descriptors that may close or change, and this one is owned"

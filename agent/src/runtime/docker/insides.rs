@@ -11,6 +11,7 @@ use pontoon_model::{AppId, ServoId, ServoSpec, Timestamp};
 use pontoon_proto::observed::SetAside;
 
 use super::{DockerRuntime, labels};
+use crate::runtime::listeners::is_in_container;
 use crate::runtime::written::Writable;
 use crate::runtime::{Insides, RuntimeError};
 
@@ -106,11 +107,9 @@ fn labels_of(found: &ContainerInspectResponse) -> Option<&std::collections::Hash
     found.config.as_ref()?.labels.as_ref()
 }
 
-/// `None` if it has ended, or the agent does not see Docker's processes.
 fn process_of(found: &ContainerInspectResponse) -> Option<PathBuf> {
-    let process = PathBuf::from(format!("/proc/{}", found.state.as_ref()?.pid?));
-    let is_inside = fs::read_to_string(process.join("cgroup")).ok()?.contains(found.id.as_ref()?);
-    is_inside.then_some(process)
+    let pid = found.state.as_ref()?.pid?;
+    is_in_container(pid, found.id.as_ref()?).then(|| format!("/proc/{pid}").into())
 }
 
 /// From a line such as `overlay / overlay rw,lowerdir=…,upperdir=… 0 0`.

@@ -453,6 +453,10 @@ impl Runtime for DockerRuntime {
         Box::pin(self.move_files_into_volumes(spec))
     }
 
+    fn shelf(&self) -> Option<Arc<Shelf>> {
+        Some(Arc::clone(&self.shelf))
+    }
+
     fn set_paused(&self, servo: ServoId, paused: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {
         if paused { Box::pin(self.pause_servo(servo)) } else { Box::pin(self.resume_servo(servo)) }
     }

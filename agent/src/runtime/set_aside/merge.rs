@@ -50,7 +50,7 @@ impl Shelf {
             merge.volume.sync_disk()?;
             record.kept.retain(|place| place.files > 0);
             write_record(&own, &record)?;
-            if record.kept.is_empty() && record.lost == 0 {
+            if record.kept.is_empty() && !record.has_loss() {
                 remove(&own)?;
             } else {
                 moved.iter().try_for_each(|file| remove_file(&files, &file.path))?;
@@ -140,7 +140,7 @@ fn digest(file: io::Result<File>) -> Option<Digest> {
     Some(hash.finish().ok()?.1)
 }
 
-fn remove_file(folder: &Folder, path: &Path) -> io::Result<()> {
+pub(super) fn remove_file(folder: &Folder, path: &Path) -> io::Result<()> {
     if !folder.has(path) {
         return Ok(());
     }

@@ -13,7 +13,7 @@ use pontoon_kit::file;
 use pontoon_model::{AppId, MemoryBytes, Timestamp};
 use pontoon_proto::observed::{SetAside, Written};
 
-use super::written::{JOURNALS, Writable};
+use super::written::{Found, JOURNALS, Writable};
 use crate::host::disk;
 use crate::host::folder::{Folder, Listed};
 use crate::host::new_folder::{NewFolder, remove};
@@ -27,10 +27,12 @@ const MOST_ENTRIES: usize = 3 * SetAside::MOST_FILES as usize;
 const MOST_PLACES: usize = 200;
 
 #[derive(Debug)]
-pub(crate) struct Shelf {
+pub struct Shelf {
     volumes: PathBuf,
     /// The volumes that this agent has made and no app has run on yet.
     new_volumes: Mutex<BTreeSet<PathBuf>>,
+    /// Losses whose record could not be written.
+    unrecorded: Mutex<Vec<SetAside>>,
     changing: Mutex<()>,
 }
 
@@ -42,11 +44,15 @@ struct Room {
 
 impl Shelf {
     pub(crate) fn new(volumes: PathBuf) -> Self {
-        Self { volumes, new_volumes: Mutex::default(), changing: Mutex::default() }
+        Self { volumes, new_volumes: Mutex::default(), unrecorded: Mutex::default(), changing: Mutex::default() }
     }
 
     pub(super) fn new_volumes(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
         self.new_volumes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn unrecorded(&self) -> MutexGuard<'_, Vec<SetAside>> {
+        self.unrecorded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn folders(&self) -> impl Iterator<Item = PathBuf> {
@@ -56,12 +62,15 @@ impl Shelf {
     /// Newest first.
     pub(crate) fn list(&self) -> Vec<SetAside> {
         let mut all = Vec::from_iter(self.folders().filter_map(|folder| read_record(&folder)));
+        all.extend(self.unrecorded().iter().cloned());
         all.sort_by_key(|record| std::cmp::Reverse(record.at));
         all
     }
 
     /// Also removes what a crash has left unfinished.
     pub(crate) fn remove_expired(&self, now: Timestamp) -> io::Result<()> {
+        let _alone = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        self.unrecorded().retain(|record| now.since(record.at) <= SetAside::KEPT_FOR);
         for folder in self.folders() {
             let age = match read_record(&folder) {
                 Some(record) => now.since(record.at),
@@ -75,33 +84,49 @@ impl Shelf {
     }
 
     /// Copies the data of a stopped container, as far as there is room. Older files never give way to it.
-    pub(super) fn keep(&self, mut record: SetAside, writable: &Writable) -> io::Result<()> {
-        let (places, target) = (writable.search(None, MOST_ENTRIES), self.volumes.join(&record.folder));
-        if places.is_empty() || target.exists() {
+    pub(super) fn keep(&self, record: SetAside, writable: &Writable) -> io::Result<()> {
+        let Found { places, is_incomplete } = writable.search(None, MOST_ENTRIES);
+        let record = SetAside { is_incomplete, ..record };
+        let _alone = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        if (places.is_empty() && !is_incomplete) || self.volumes.join(&record.folder).exists() {
             return Ok(());
         }
-        let _alone = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let (new, mut room) = (NewFolder::create(&target)?, self.room_of(record.app));
+        let stored = self.store(record.clone(), &places, writable);
+        if stored.is_err() {
+            self.unrecorded().push(SetAside { lost: places.iter().map(|place| place.files).sum(), ..record });
+        }
+        stored
+    }
+
+    fn store(&self, mut record: SetAside, places: &[Written], writable: &Writable) -> io::Result<()> {
+        let new = NewFolder::create(&self.volumes.join(&record.folder))?;
         fs::create_dir(new.path().join(FILES))?;
-        let copies = Folder::open(new.path().join(FILES))?;
+        let (copies, mut room) = (Folder::open(new.path().join(FILES))?, self.room_of(record.app));
         for place in places {
-            let Some((layer, within)) = writable.layer_of(place.path.as_ref()) else { continue };
+            let layer = writable.layer_of(place.path.as_ref());
+            let found = layer.as_ref().map(|(layer, within)| files_of(place, layer, within)).unwrap_or_default();
+            record.lost += place.files.saturating_sub(found.len() as u64);
             let mut kept = Written { files: 0, size: MemoryBytes(0), ..place.clone() };
-            for unit in merge::units(files_of(&place, &layer, within)).into_values() {
+            for unit in merge::units(found).into_values() {
                 let (files, bytes) = (unit.len() as u64, size_of(&unit));
                 let is_allowed = files <= room.files && bytes <= room.bytes && record.kept.len() < MOST_PLACES;
                 if !is_allowed || disk::check_room(new.path(), bytes).is_err() {
                     record.lost += files;
                     continue;
                 }
-                for Listed { path, .. } in unit {
-                    let (layer, within) = writable.layer_of(&path).ok_or(io::ErrorKind::NotFound)?;
-                    copies.copy_from(&layer, within, &path)?;
+                if let Err(error) = copy(&unit, writable, &copies) {
+                    tracing::warn!(%error, path = ?unit[0].path, "cannot set a file aside");
+                    // A part of a database is worse than none.
+                    unit.iter().try_for_each(|file| merge::remove_file(&copies, &file.path))?;
+                    record.lost += files;
+                    continue;
                 }
                 (room.files, room.bytes) = (room.files - files, room.bytes - bytes);
                 (kept.files, kept.size.0) = (kept.files + files, kept.size.0 + bytes);
             }
-            if let (Ok(original), Ok(copy)) = (layer.below(within), copies.below(&place.path)) {
+            if let Some((layer, within)) = layer
+                && let (Ok(original), Ok(copy)) = (layer.below(within), copies.below(&place.path))
+            {
                 copy.copy_folders_from(&original, MOST_ENTRIES);
             }
             record.kept.extend((kept.files > 0).then_some(kept));
@@ -118,6 +143,13 @@ impl Shelf {
             files: room.files.saturating_sub(place.files),
         })
     }
+}
+
+fn copy(files: &[Listed], writable: &Writable, copies: &Folder) -> io::Result<()> {
+    files.iter().try_for_each(|Listed { path, .. }| {
+        let (layer, within) = writable.layer_of(path).ok_or(io::ErrorKind::NotFound)?;
+        copies.copy_from(&layer, within, path)
+    })
 }
 
 /// With their paths in the servo. The place is at `within` in `folder`.

@@ -102,3 +102,32 @@ fn empty_folders_reach_the_volume() {
     shelf.move_into(SHOP, "/data", volume.path()).unwrap();
     assert!(volume.path().join("tmp/parts").is_dir());
 }
+
+#[test]
+fn a_file_that_cannot_be_copied_is_counted_and_the_others_are_kept() {
+    let ((shelf, _volumes), layer, mounted) = (shelf_with(&[]), folder_with("data/a data/b/c"), folder_with(""));
+    let name = <std::ffi::OsStr as std::os::unix::ffi::OsStrExt>::from_bytes(b"caf\xe9.db");
+    fs::write(layer.path().join(name), "x").unwrap();
+    // The second layer hides a file of the first.
+    let layers = vec![(layer.path().into(), "/".into()), (mounted.path().into(), "/data/b".into())];
+    let record = SetAside { folder: format!("{}/1", SetAside::PARENT), ..SetAside::default() };
+    shelf.keep(record, &Writable::new(layers, Timestamp(0))).unwrap();
+    assert_eq!((shelf.list()[0].kept[0].files, shelf.list()[0].lost), (1, 2));
+}
+
+#[test]
+fn a_loss_is_reported_even_if_nothing_can_be_written() {
+    let (volumes, layer) = (folder_with(SetAside::PARENT), folder_with("data/a data/b"));
+    let shelf = Shelf::new(volumes.path().into());
+    let record = SetAside { folder: format!("{}/1", SetAside::PARENT), ..SetAside::default() };
+    shelf.keep(record, &Writable::new(vec![(layer.path().into(), "/".into())], Timestamp(0))).unwrap_err();
+    assert_eq!(Vec::from_iter(shelf.list().iter().map(|record| record.lost)), [2]);
+    shelf.remove_expired(Timestamp(1).plus(SetAside::KEPT_FOR)).unwrap();
+    assert_eq!(shelf.list(), []);
+}
+
+#[test]
+fn a_search_that_has_not_seen_everything_is_reported() {
+    let (shelf, _volumes) = shelf_with(&[&format!("data/{}a", "deep/".repeat(70))]);
+    assert!(shelf.list()[0].has_loss());
+}

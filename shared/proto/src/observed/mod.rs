@@ -141,8 +141,10 @@ pub struct SetAside {
     pub servo: ServoId,
     pub at: Timestamp,
     pub kept: Vec<Written>,
-    /// How many files there was no room for.
+    /// How many files there was no room for, or could not be copied.
     pub lost: u64,
+    /// The servo had more files, or deeper folders, than are searched.
+    pub is_incomplete: bool,
 }
 
 impl SetAside {
@@ -154,6 +156,10 @@ impl SetAside {
     pub const OTHER_VERSIONS: &str = ".set-aside";
     /// Has them all. It is among the volumes, so that the leader can move them like these. No app has this name.
     pub const PARENT: &str = "_set-aside";
+
+    pub fn has_loss(&self) -> bool {
+        self.lost > 0 || self.is_incomplete
+    }
 
     pub fn has_valid_folder(&self) -> bool {
         Path::new(&self.folder).parent() == Some(Self::PARENT.as_ref())

@@ -62,16 +62,18 @@ fn places<'a>(case: &'a Case<'_>) -> Vec<Place<'a>> {
 
 pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
     let mut findings = Vec::from_iter(places(case).iter().take(MOST_FINDINGS).map(|place| describe(case, place)));
-    findings.extend(set_aside(case).filter(|record| record.lost > 0).map(|SetAside { servo, lost, .. }| {
-        let (bytes, count) = (SetAside::MOST_BYTES, SetAside::MOST_FILES);
-        let evidence = format!(
-            "there was no room to set aside {} of servo {servo}: a host keeps up to {bytes} in {count} files of an \
-             app, if its disk has the space",
-            files(*lost)
-        );
-        finding(Code::FilesLost, &servo.to_string(), evidence, "They cannot be brought back; use a volume".into())
-    }));
+    findings.extend(set_aside(case).filter(|record| record.has_loss()).map(loss));
     findings
+}
+
+fn loss(SetAside { servo, lost, is_incomplete, .. }: &SetAside) -> Finding {
+    let (bytes, count) = (SetAside::MOST_BYTES, SetAside::MOST_FILES);
+    let what = match is_incomplete {
+        true => format!("servo {servo} had more files or deeper folders than are searched, so some were not set aside"),
+        false => format!("{} of servo {servo} could not be set aside", files(*lost)),
+    };
+    let evidence = format!("{what}. A host keeps up to {bytes} in {count} files of an app, if its disk takes them");
+    finding(Code::FilesLost, &servo.to_string(), evidence, "They cannot be brought back; use a volume".into())
 }
 
 fn describe(case: &Case<'_>, Place { written, in_servos, set_aside, until }: &Place<'_>) -> Finding {
