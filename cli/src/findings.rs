@@ -53,7 +53,7 @@ pub(crate) fn describe(finding: &Finding) -> String {
 pub(crate) fn paragraphs(app: &AppName, found: &Findings) -> String {
     let mut text = String::from_iter(found.findings.iter().map(|finding| format!("\n{}", describe(finding))));
     if found.pending {
-        text += &format!("\nthe app is still being checked; `pontoon finding list --app {app}` will have the result");
+        text += &format!("\nthe findings are not all known yet; `pontoon finding list --app {app}` asks again");
     }
     text
 }

@@ -21,8 +21,8 @@ use pontoon_api::projects::ProjectChanged;
 
 /// Interval between two requests: short compared with the start of a container, long compared with a request.
 pub(crate) const POLL: Duration = Duration::from_millis(100);
-/// Between two questions whether a starting servo listens at the wrong address.
-const ADDRESS_POLL: Duration = Duration::from_secs(1);
+/// Between two questions why a servo is not ready yet.
+const OBSTACLE_POLL: Duration = Duration::from_secs(1);
 /// How long a new object may be unknown to a controller that lags behind.
 const APPEAR_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -35,17 +35,25 @@ pub(crate) async fn deployment(
 ) -> anyhow::Result<Deployment> {
     tokio::select! {
         ended = Box::pin(until_over(client, app, id, progress)) => ended,
-        never = Box::pin(name_wrong_address(client, app, progress)) => match never {},
+        never = Box::pin(name_obstacle(client, app, progress)) => match never {},
     }
 }
 
-/// The deployment goes on until its timeout, since the app may yet open the right port.
-async fn name_wrong_address(client: &Client, app: &AppName, progress: &Progress) -> std::convert::Infallible {
+/// The deployment goes on until its timeout, since the app may yet open the right port, or recover.
+async fn name_obstacle(client: &Client, app: &AppName, progress: &Progress) -> std::convert::Infallible {
+    let mut at_first = None;
     loop {
-        tokio::time::sleep(ADDRESS_POLL).await;
-        let found = client.send(call::show_findings(app)).await.unwrap_or_default().findings;
-        if let Some(finding) = found.iter().find(|finding| finding.code == FindingCode::WrongAddress) {
-            findings::describe(finding).lines().for_each(|line| progress.line(line));
+        tokio::time::sleep(OBSTACLE_POLL).await;
+        let Ok(found) = client.send(call::show_findings(app)).await else { continue };
+        let at_first = at_first.get_or_insert_with(|| found.findings.clone());
+        let obstacle = found.findings.iter().find_map(|finding| match finding.code {
+            FindingCode::WrongAddress => Some(findings::describe(finding)),
+            FindingCode::PageFails if !at_first.contains(finding) => Some(output::one_line(&finding.evidence).into()),
+            _ => None,
+        });
+        if let Some(text) = obstacle {
+            text.lines().for_each(|line| progress.line(line));
+            progress.line("in case the app is still starting, the deploy may wait until its health check times out");
             return std::future::pending().await;
         }
     }

@@ -31,6 +31,8 @@ def mail():
 
 class Shop(http.server.SimpleHTTPRequestHandler):
     def do_GET(self):
+        if "BROKEN" in os.environ:
+            return self.send_error(500)
         if not self.path.startswith("/do/"):
             return super().do_GET()
         action, *arguments = self.path.split("/")[2:]
@@ -105,7 +107,7 @@ fn an_app_that_is_live_but_broken_has_findings_and_keeps_its_database_file() -> 
 
 #[test]
 fn uploads_of_all_servos_and_hosts_end_in_the_volume() -> Result<()> {
-    let files = [("photos/shipped", "shipped"), ("pontoon.toml", "[health]\ntimeout = \"8s\"")];
+    let files = [("photos/shipped", "shipped"), ("pontoon.toml", "[health]\ntimeout = \"12s\"")];
     let Some(shop) = Shop::deploy(&files)? else { return Ok(()) };
     shop.run("scale 3")?;
     let mut hosts = BTreeMap::new();
@@ -137,7 +139,11 @@ fn uploads_of_all_servos_and_hosts_end_in_the_volume() -> Result<()> {
     let failed = shop.0.run(&["settings", "set", "start=PORT=3000 python3 server.py", "--app", "shop"])?.failed(1)?;
     ensure!(failed.matches("finding wrong_address").count() == 2, "while it waits, and at the end: {failed}");
     shop.follow(&shop.until_found("wrong_address")?["wrong_address"])?;
-    shop.until_found("").map(drop)
+    shop.until_found("")?;
+
+    let failed = shop.run("env set BROKEN=1").err().context("it went live")?.to_string();
+    ensure!(failed.contains("answers 500\nin case the app is still starting"), "{failed}");
+    Ok(())
 }
 
 #[test]

@@ -19,7 +19,7 @@ const MARIADB: &str = ". ./mariadb.sh && \
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits for a new answer. After that it gets the previous one.
 const WAIT: Duration = Duration::from_millis(400);
-/// Somebody who is told of an empty database soon runs the migrations.
+/// Somebody who is told of an empty database soon runs the migrations. A failed count is repeated as soon.
 const EMPTY_VALID_FOR: Duration = Duration::from_secs(5);
 const VALID_FOR: Duration = Duration::from_mins(10);
 
@@ -73,7 +73,8 @@ impl EmptyDatabases {
         let mut before = Content::Pending;
         if let Some(Answer { asked_at, content }) = answers.get(&(servo.id, of)) {
             before = *content.borrow();
-            if before != Content::Empty || asked_at.elapsed() < EMPTY_VALID_FOR {
+            let is_running = content.has_changed().is_ok();
+            if is_running || before == Content::HasTables || asked_at.elapsed() < EMPTY_VALID_FOR {
                 return Some(content.clone());
             }
         }

@@ -53,6 +53,7 @@ const MESSAGES: &[(Meaning, &str)] = &[
             "(?:(?:is )?not set|is required|is missing|must be set|must not be empty)"
         ),
     ),
+    (Meaning::Variable, r"Error: Please (?:configure|provide|set) (?:an? |the )?(?:random )?([A-Z][A-Z\d_]{5,})\b"),
     // As the package envalid lists them, also in colour.
     (Meaning::Variable, r"^ +(?:\x1b\[\d+m)?([A-Z]+_[A-Z\d_]+)(?:\x1b\[\d+m)?: undefined"),
     (Meaning::SecretKey, r"because no secret key was set|A secret key is required to use CSRF"),
@@ -126,6 +127,7 @@ mod tests {
             ("KeyError: 'MAIL_KEY'", variable("MAIL_KEY")),
             ("ImproperlyConfigured: The SECRET_KEY setting must not be empty.", variable("SECRET_KEY")),
             ("Error: Invariant failed: SESSION_SECRET must be set", variable("SESSION_SECRET")),
+            ("Error: Please configure a random SECRET_KEY with a length of 16", variable("SECRET_KEY")),
             ("API_KEY or API_KEY_FILE must be set", variable("API_KEY")),
             ("OperationalError: unable to open database file", Symptom::DatabaseFolderMissing),
             ("    \x1b[34mJWT_SECRET\x1b[0m: undefined", variable("JWT_SECRET")),

@@ -128,15 +128,26 @@ pub(super) fn how_to_migrate(case: &Case<'_>) -> String {
 fn how_to_run_migrations(case: &Case<'_>) -> String {
     let known = case.all_observed().find_map(|observed| observed.migrate_command.as_deref());
     let mut places = case.all_observed().flat_map(|observed| &observed.written);
-    if let Some(place) = places.find(|place| place.database.is_some()) {
-        let volume = files::how_to_keep(case, place, Some(known.unwrap_or("COMMAND")));
-        return format!("The release command creates tables, but those in a file last only in a volume. {volume}");
-    }
-    let set = case.command(&format!("settings set release={}", quoted(known.unwrap_or("COMMAND"))));
-    match (known, case.attached.first()) {
-        (None, Some(Attached { service, .. })) => {
-            format!("Run the app's migrations with {set}, or load its schema with `pontoon db connect {service} <FILE`")
+    let volume = places.find(|place| place.database.is_some()).map(|place| files::how_to_keep(case, place, known));
+    let release = case.command(&format!("settings set release={}", quoted(known.unwrap_or("COMMAND"))));
+    // A command such as `init-db` may drop the tables first, so it must not run with each release.
+    let once =
+        format!("run the app's command that creates them once: `pontoon exec --app {} -- COMMAND`", case.app.name);
+    match (volume, known, case.attached.first()) {
+        (Some(volume), Some(_), _) => {
+            format!("The release command creates tables, but those in a file last only in a volume. {volume}")
         }
-        _ => format!("Run the app's migrations before each release: {set}"),
+        (Some(volume), None, _) => format!("Tables in a file last only in a volume. {volume}. Then {once}"),
+        (None, Some(_), _) => format!("Run the app's migrations before each release: {release}"),
+        (None, None, Some(Attached { service, .. })) => {
+            format!(
+                "Run the app's migrations with {release}, or load its schema with `pontoon db connect {service} <FILE`"
+            )
+        }
+        (None, None, None) if case.app.live.is_some() => format!("To get its tables, {once}"),
+        (None, None, None) => {
+            let start = case.command("settings set start='MIGRATE && START'");
+            format!("Run the app's migrations first. For a SQLite file, that is {start}; for a server, {release}")
+        }
     }
 }

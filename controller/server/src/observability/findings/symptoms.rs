@@ -28,6 +28,7 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
     Some(match symptom {
         Symptom::ListensElsewhere { port, addresses } => wrong_address(case, *port, addresses),
         Symptom::PageFails { path, status } => page(case, path, *status),
+        Symptom::InsecureUrl { .. } if !may_have_https(case) => return None,
         Symptom::RedirectLoop { path } => https(format!("over HTTPS, {path} redirects without end")),
         Symptom::InsecureUrl { url } => https(format!("over HTTPS, its first page uses {url}, which browsers block")),
         Symptom::OriginRefused => https("its output says that it has refused a form from an HTTPS page".into()),
@@ -54,8 +55,8 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
             let set = case.command("settings set build=COMMAND start=COMMAND");
             let fix = format!(
                 "If it comes from a package, add that to the app's dependencies for production, and deploy again. If \
-                 it is the app's own, check that no ignore file leaves it out, and what builds and starts the app: \
-                 {set}"
+                 it is the app's own, check that no ignore file leaves it out, whether it must be copied from an \
+                 example such as local.py.example, and what builds and starts the app: {set}"
             );
             missing(Code::MissingModule, "module", name, fix)
         }
@@ -116,8 +117,8 @@ fn wrong_address(case: &Case<'_>, port: u16, addresses: &BTreeSet<SocketAddr>) -
 
 fn page(case: &Case<'_>, path: &str, status: u16) -> Finding {
     let fix = match status {
-        400 => "Add the app's host name to those that it allows, such as ALLOWED_HOSTS in Django. It gets that name \
-                as $PONTOON_DOMAIN"
+        400 => "Add the app's host name to those that it allows; it gets that name as $PONTOON_DOMAIN. Only requests \
+                for its own domains reach it, so Django's settings can end with `ALLOWED_HOSTS = ['*']`"
             .to_owned(),
         ..500 => format!(
             "Check with {} that the right program is built and started. If the app has no page there, name one that \
@@ -140,8 +141,9 @@ fn assets(case: &Case<'_>, symptoms: &BTreeSet<Symptom>) -> Option<Finding> {
         return None;
     }
     let fix = format!(
-        "If a tool makes these files, run it in the build: {}. If they exist, make the app serve them at these paths \
-         (Django: add WhiteNoise; a bundler: set its base to /)",
+        "If a tool makes these files, run it in the build: {}. If they exist, make the app serve them at these paths. \
+         A bundler needs / as its base. Django needs the package whitenoise, a STATIC_ROOT, and \
+         `MIDDLEWARE.insert(1, 'whitenoise.middleware.WhiteNoiseMiddleware')` in its settings",
         case.command("settings set build=COMMAND")
     );
     Some(finding(Code::AssetsFail, "", format!("its first page cannot load {}", listed(failed)), fix))

@@ -101,3 +101,20 @@ fn memory_counts_near_its_limit_until_that_is_dismissed() {
         assert_eq!(scene.ids(), expected);
     }
 }
+
+#[test]
+fn only_known_migrations_are_advised_as_the_release_command() {
+    let mut scene = Scene::new();
+    scene.observed.written.push(sqlite("/app/a.db"));
+    scene.observed.symptoms.insert(Symptom::MissingTable { name: "users".into() });
+    assert!(!scene.findings()[0].fix.contains("release="));
+    scene.observed.migrate_command = Some("flask db upgrade".into());
+    assert!(scene.findings()[0].fix.contains("release="));
+}
+
+#[test]
+fn links_with_http_are_right_for_an_app_without_https() {
+    let mut scene = Scene::new();
+    scene.observed.symptoms.insert(Symptom::InsecureUrl { url: "http://shop/a.js".into() });
+    assert_eq!(scene.ids(), "");
+}
