@@ -54,7 +54,7 @@ impl Archive {
     pub(crate) fn annotate(&self, mut source: Source) -> Source {
         if let Self::Folder(packed) = self {
             source.notes.extend(warnings(packed).chain(packed.docker_note(&source.runtime)));
-            source.plan.extend(left_out(packed));
+            source.plan.extend(packed.ignored_note());
         }
         source
     }
@@ -62,7 +62,7 @@ impl Archive {
     /// The same for the folder of a compose file.
     pub(crate) fn notes(&self) -> Vec<String> {
         let Self::Folder(packed) = self else { return Vec::new() };
-        packed.warnings.iter().cloned().chain(left_out(packed)).collect()
+        packed.warnings.iter().cloned().chain(packed.ignored_note()).collect()
     }
 
     pub(crate) fn body(&self) -> Answer<Body> {
@@ -77,11 +77,6 @@ impl Archive {
 
 fn warnings(packed: &Packed) -> impl Iterator<Item = String> {
     packed.warnings.iter().cloned().chain(packed.secrets.iter().map(|path| secret_warning(path)))
-}
-
-fn left_out(packed: &Packed) -> Option<String> {
-    let names = Vec::from_iter(packed.ignored.iter().map(|path| path.to_string_lossy()));
-    (!names.is_empty()).then(|| format!("left out: {}", pontoon_source::listed(&names)))
 }
 
 fn header(size: u64) -> tar::Header {

@@ -55,6 +55,12 @@ impl Packed {
         ));
     }
 
+    pub fn ignored_note(&self) -> Option<String> {
+        let mut names = Vec::from_iter(self.ignored.iter().map(|path| path.to_string_lossy()));
+        names.sort_by_key(|name| name.ends_with("__pycache__"));
+        (!names.is_empty()).then(|| format!("left out: {}", crate::listed(&names)))
+    }
+
     /// Names the settings that their own platform would read, since it does not apply `.dockerignore` to them.
     fn settings_note(&self) -> Option<String> {
         let names: Vec<_> =

@@ -364,6 +364,9 @@ fn report(packed: &Packed, verbose: bool, progress: &Progress) {
     for path in packed.ignored.iter().filter(|_| verbose) {
         progress.line(&format!("ignored: {}", path.display()));
     }
+    if !verbose && let Some(note) = packed.ignored_note() {
+        progress.line(&output::escaped(&note));
+    }
     packed.warnings.iter().for_each(|warning| progress.line(&output::escaped(warning)));
     for path in &packed.secrets {
         progress.line(&secret_warning(path));
