@@ -19,6 +19,14 @@ esac
 [ -d "$ROOT" ] || die "there is no folder $ROOT"
 ROOT=$(cd "$ROOT" && pwd -P)
 
+# Without an index.php, the only script is the first page. A fallback that is missing would loop.
+export INDEX='' FALLBACK=/index.php
+if [ ! -e "$ROOT/index.php" ]; then
+    FALLBACK=disabled
+    scripts=("$ROOT"/*.php)
+    if [[ ${#scripts[@]} = 1 && ${scripts[0]##*/} =~ ^[[:alnum:]._-]+$ ]]; then INDEX=${scripts[0]##*/}; fi
+fi
+
 # The limit of cgroup version 2 or 1; without one, the machine's memory.
 limit=$(cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes 2>/dev/null | head -n 1) || true
 processes=$(awk -v limit="$limit" -v each=$process_mib '/^MemTotal/ {

@@ -49,6 +49,19 @@ test_php_top_folder() {
     pass "php: an app's top folder, with .htaccess and without its packages"
 }
 
+test_php_single_script() {
+    source_with files.php '<?php echo "files";' .thumbs/a.png a .thumbs/a.txt a .private/a.png a
+    build php-8.4 "$source"
+    serve php-8.4 '/pontoon/serve-php .'
+    [ "$(curl -s "$base/")" = files ] || fail "/ got: $(curl -s "$base/")"
+    expect_status /nothing 404
+    expect_status /.thumbs/a.png 200
+    expect_status /.thumbs/a.txt 403
+    expect_status /.private/a.png 403
+    stops_well
+    pass "php: a single script, with thumbnails in a dot folder"
+}
+
 test_php_build() {
     source_with index.php '<?php' package.json '{"scripts": {"build": "node make.js"}}' make.js 'require("fs").writeFileSync("made", "1")'
     runtime_with php-8.4 +node-24
@@ -83,6 +96,7 @@ test_symfony() {
 
 test_php
 test_php_top_folder
+test_php_single_script
 test_php_build
 test_symfony
 test_own_steps_of php-8.4 'composer --version' index.php ''

@@ -107,7 +107,7 @@ install_with_uv() {
     step "Installing packages with uv"
     [ ! -f uv.lock ] || uv lock --check >/dev/null 2>&1 ||
         note "uv.lock does not match pyproject.toml, so versions are resolved again: run 'uv lock' and commit it"
-    uv sync --no-dev --no-editable 2>&1 | tee "$HOME/pip.log" | indent ||
+    uv sync --no-dev 2>&1 | tee "$HOME/pip.log" | indent ||
         fail "uv could not install the packages of pyproject.toml; its message is above.$(advice)"
 }
 

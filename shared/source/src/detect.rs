@@ -127,7 +127,7 @@ fn with_manifest(
     stored::add_commands(&mut effective, &manifest, &procfile, SettingOrigin::Procfile);
     let (rules, language_from) = languages::detect(files, &manifest, &procfile, last)?;
     let (version, wanted) = version(files, history, &manifest, rules, &mut notes)?;
-    let builder = builder(files, &manifest, &version)?;
+    let builder = builder(files, history, &manifest, &version)?;
     if builder.is_image() && stored::is_stored(&effective, &SettingKey::Build) {
         return Err(SourceError::Bad(
             "the setting build cannot run in an image; add the command to the Dockerfile with RUN. If the setting is \
@@ -242,10 +242,23 @@ fn version(
         "java" if is_below_level_7 => java::compatible(files),
         _ => (rules.version)(files),
     };
-    let version = match manifest.build.runtime {
+    let mut ranges = locks::of(language, files);
+    let mut version = match manifest.build.runtime {
         Some(Chosen::Version(known)) => known,
-        _ => versions::choose_locked(language, wanted.as_ref(), &locks::of(language, files), last, is_below_level_7)?,
+        _ => versions::choose_locked(language, wanted.as_ref(), &ranges, last, is_below_level_7)?,
     };
+    ranges.extend(wanted.clone());
+    let is_open = last.is_none() && manifest.build.runtime != Some(Chosen::Version(version));
+    if language == "python"
+        && is_open
+        && let Some((older, pin)) = crate::python_wheels::older_python(files, &version, &ranges)
+    {
+        let (used, usual) = (older.label(), version.label());
+        notes.push(Note::info(format!(
+            "{pin} is too old for {usual}, so {used} is used; .python-version overrides that"
+        )));
+        version = older;
+    }
     if is_below_level_7 && (!version.is_in_level_6 || manifest.build.prune.is_some()) {
         let what = if version.is_in_level_6 { "[build] prune".to_owned() } else { version.label() };
         return Err(SourceError::Bad(format!(
@@ -259,14 +272,19 @@ fn version(
     Ok((version, wanted))
 }
 
-fn builder(files: &Inspection, manifest: &Manifest, version: &Known) -> Result<Runtime, SourceError> {
+fn builder(
+    files: &Inspection,
+    history: &History,
+    manifest: &Manifest,
+    version: &Known,
+) -> Result<Runtime, SourceError> {
     let is_image = Runtime::new(&version.name(), &[]).is_image();
     if is_image && !manifest.build.packages.is_empty() {
         return Err(SourceError::Bad(
             "pontoon.toml: [build] packages cannot be added to a custom image; install them in its Dockerfile".into(),
         ));
     }
-    let packages = if is_image { Vec::new() } else { packages(files, manifest, version)? };
+    let packages = if is_image { Vec::new() } else { packages(files, history, manifest, version)? };
     let refresh = manifest.build.refresh.as_deref().filter(|_| is_image || !packages.is_empty());
     Ok(Runtime::new(&version.name(), &packages).refreshed(refresh))
 }
@@ -318,11 +336,19 @@ fn check_line_ends<'a>(files: &'a Inspection, commands: impl Iterator<Item = &'a
 }
 
 /// Extra Debian packages: those of pontoon.toml, of an Aptfile as Heroku has it, and those that follow from the app's own packages.
-fn packages(files: &Inspection, manifest: &Manifest, version: &Known) -> Result<Vec<String>, SourceError> {
+fn packages(
+    files: &Inspection,
+    history: &History,
+    manifest: &Manifest,
+    version: &Known,
+) -> Result<Vec<String>, SourceError> {
     let lines = files.text("Aptfile").unwrap_or_default().lines().map(str::trim);
     let mut packages = manifest.build.packages.clone();
     packages.extend(lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned));
     packages.extend(languages::packages(files, version));
+    if version.language == "python" && !history.keeps_former_defaults {
+        packages.extend(crate::python_packages::debian_packages(files));
+    }
     packages.sort();
     packages.dedup();
     check_packages(&packages).map_err(|why| SourceError::Bad(format!("Aptfile: the list of packages {why}")))?;

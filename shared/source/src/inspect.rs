@@ -98,6 +98,11 @@ impl Inspection {
         self.texts.get(path).map(String::as_str)
     }
 
+    /// The name and text of the file that lists the app's variables.
+    pub(crate) fn env_example(&self) -> Option<(&str, &str)> {
+        ENV_EXAMPLES.into_iter().find_map(|file| Some((file, self.text(file)?)))
+    }
+
     /// The Procfile, whose name people write in any case.
     pub fn procfile(&self) -> Option<&str> {
         let any_case =
@@ -240,15 +245,9 @@ fn is_requirements(path: &str) -> bool {
 
 /// Files that are read because they may tell the app's language, its version or how it starts. Of long ones the beginning is
 /// enough.
-const READ: [&str; 50] = [
-    ".env.example",
-    ".env.sample",
-    "config.py",
+const READ: [&str; 44] = [
     "mix.exs",
     "prisma/schema.prisma",
-    "vite.config.js",
-    "vite.config.mjs",
-    "vite.config.ts",
     "astro.config.mjs",
     "astro.config.ts",
     "config.py",
@@ -256,7 +255,6 @@ const READ: [&str; 50] = [
     "config/prod.exs",
     "config/runtime.exs",
     "index.js",
-    "index.php",
     "server.js",
     "settings.py",
     "svelte.config.js",
@@ -281,6 +279,7 @@ const READ: [&str; 50] = [
     "next.config.js",
     "next.config.mjs",
     "next.config.ts",
+    "poetry.lock",
     "pom.xml",
     "pyproject.toml",
     "react-router.config.js",
@@ -292,6 +291,8 @@ const READ: [&str; 50] = [
     "system.properties",
     "uv.lock",
 ];
+const ENV_EXAMPLES: [&str; 6] =
+    [".env.example", ".env.sample", ".env.template", ".example.env", "env.example", "example.env"];
 /// Files whose beginning could have another meaning than the whole.
 const WHOLE: [&str; 3] = ["pontoon.toml", "composer.json", "package.json"];
 
@@ -299,6 +300,7 @@ const WHOLE: [&str; 3] = ["pontoon.toml", "composer.json", "package.json"];
 fn is_read(path: &str) -> bool {
     READ.contains(&path)
         || WHOLE.contains(&path)
+        || ENV_EXAMPLES.contains(&path)
         || path.eq_ignore_ascii_case("Procfile")
         || is_dockerfile(path)
         || platforms::is_platform_file(path)

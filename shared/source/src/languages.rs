@@ -151,7 +151,10 @@ pub(super) fn detect(
         ([], None) => match (found.first(), processes_from) {
             (Some((rules, file)), _) => Ok((rules, (*file).into())),
             (None, Some(from)) => Ok((&PROCFILE, from)),
-            (None, None) => Err(unknown(files)),
+            (None, None) => match php::only_script(files) {
+                Some(script) => Ok((&php::RULES, script.into())),
+                None => Err(unknown(files)),
+            },
         },
     }
 }

@@ -36,6 +36,7 @@ mod program;
 pub mod proposal;
 mod python;
 mod python_packages;
+mod python_wheels;
 mod ruby;
 mod rust;
 mod schedule;

@@ -55,6 +55,14 @@ fn version(files: &Inspection) -> Option<Wanted> {
     )
 }
 
+/// The only script of the whole app, if that is in its top folder. `serve-php` makes it the first page.
+pub(super) fn only_script(files: &Inspection) -> Option<&str> {
+    match files.paths().filter(|path| path.ends_with(".php")).count() {
+        1 => files.find("*.php"),
+        _ => None,
+    }
+}
+
 fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     let composer: Value = serde_json::from_str(files.text("composer.json").unwrap_or("{}"))
         .map_err(|error| SourceError::Bad(format!("composer.json is not valid: {error}")))?;
@@ -66,7 +74,8 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
         let is_plain = root.chars().all(|c| c.is_ascii_alphanumeric() || "._-/".contains(c));
         is_plain.then(|| (if root.is_empty() { "." } else { root }, "web-root of composer.json".to_owned()))
     };
-    let (root, because) = present().or_else(scaffold).ok_or_else(|| {
+    let alone = || Some((".", only_script(files)?.to_owned()));
+    let (root, because) = present().or_else(scaffold).or_else(alone).ok_or_else(|| {
         SourceError::Bad(format!(
             "this is a PHP app, but its document root is unknown: looked for a Procfile, for [processes] in \
              pontoon.toml, and for index.php in the top folder and in {}. Add an index.php, or write for example `web = \

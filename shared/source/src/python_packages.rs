@@ -7,13 +7,26 @@ use super::inspect::Inspection;
 /// The packages that an app asks for: lower case, with extras, without versions.
 pub(super) fn packages(files: &Inspection) -> BTreeSet<String> {
     let mut packages = BTreeSet::new();
-    in_requirements(files, &mut packages);
-    in_projects(files, &mut packages);
+    requirements(files).iter().for_each(|requirement| add(requirement, &mut packages));
     packages
 }
 
+/// As they are written, such as `Flask==3.0`.
+pub(super) fn requirements(files: &Inspection) -> Vec<String> {
+    let mut all = Vec::new();
+    in_requirements(files, &mut all);
+    in_projects(files, &mut all);
+    all
+}
+
+/// The Debian packages without which some of them cannot be imported.
+pub(super) fn debian_packages(files: &Inspection) -> Vec<String> {
+    let (own, needs) = (packages(files), [("gitpython", "git"), ("python-magic", "file")]);
+    needs.into_iter().filter(|(package, _)| own.contains(*package)).map(|(_, needed)| needed.to_owned()).collect()
+}
+
 /// Adds those of requirements.txt and the files that it includes.
-fn in_requirements(files: &Inspection, packages: &mut BTreeSet<String>) {
+fn in_requirements(files: &Inspection, all: &mut Vec<String>) {
     let mut seen = BTreeSet::new();
     let mut paths = vec!["requirements.txt".to_owned()];
     while let Some(path) = paths.pop() {
@@ -24,7 +37,7 @@ fn in_requirements(files: &Inspection, packages: &mut BTreeSet<String>) {
                 paths.push(join(folder, included));
                 continue;
             }
-            add(line, packages);
+            all.push(line.to_owned());
         }
     }
 }
@@ -40,18 +53,18 @@ fn add(requirement: &str, packages: &mut BTreeSet<String>) {
 }
 
 /// `dependencies` of pyproject.toml, as the standard and as Poetry have them, and `[packages]` of a Pipfile.
-fn in_projects(files: &Inspection, packages: &mut BTreeSet<String>) {
+fn in_projects(files: &Inspection, all: &mut Vec<String>) {
     let table = |file| Some(toml::Value::Table(files.text(file)?.parse::<toml::Table>().ok()?));
     let at = |file, path: &[&str]| path.iter().try_fold(table(file)?, |value, key| value.get(key).cloned());
     if let Some(toml::Value::Array(listed)) = at("pyproject.toml", &["project", "dependencies"]) {
-        listed.iter().filter_map(toml::Value::as_str).for_each(|requirement| add(requirement, packages));
+        all.extend(listed.iter().filter_map(toml::Value::as_str).map(str::to_owned));
     }
     for (file, path) in [("pyproject.toml", &["tool", "poetry", "dependencies"][..]), ("Pipfile", &["packages"][..])] {
         let Some(toml::Value::Table(named)) = at(file, path) else { continue };
         for (name, value) in named {
-            add(&name, packages);
+            all.push(name.clone());
             let extras = value.get("extras").and_then(toml::Value::as_array).into_iter().flatten();
-            extras.filter_map(toml::Value::as_str).for_each(|extra| add(&format!("{name}[{extra}]"), packages));
+            all.extend(extras.filter_map(toml::Value::as_str).map(|extra| format!("{name}[{extra}]")));
         }
     }
 }

@@ -36,9 +36,9 @@ pub(super) async fn agree(
     let Prepared { inspection, detected, .. } = dry_run::prepare(archive, history.clone()).await?;
     let mut plan = proposal::of(&inspection, &detected, &history);
     if args.no_database {
-        (plan.databases, plan.migration) = (Vec::new(), None);
+        (plan.databases, plan.migration, plan.migrating_start) = (Vec::new(), None, None);
     }
-    if existing.is_some() && plan.databases.is_empty() && plan.secrets.is_empty() {
+    if existing.is_some() && plan.databases.is_empty() && plan.secrets.is_empty() && plan.migrating_start.is_none() {
         return Ok(None);
     }
     for database in &plan.databases {
@@ -118,6 +118,10 @@ pub(super) async fn set_up(client: &Client, app: &AppName, plan: &Proposal) -> a
         let change = ChangeEnv { set: proposal::generate_secrets(plan), unset: Vec::new(), stage: true };
         client.send(call::change_env(app, &change)).await?;
         output::note(&format!("generated {}", pontoon_source::listed(&Vec::from_iter(plan.secrets.keys()))));
+    }
+    if let Some(command) = &plan.migrating_start {
+        settings::stage(client, app, [(SettingKey::Start, command.clone())].into()).await?;
+        output::note(&format!("stored the start command; `pontoon settings unset start --app {app}` removes it"));
     }
     // Before the database, without which a second attempt would not propose it again.
     if let Some(command) = &plan.migration

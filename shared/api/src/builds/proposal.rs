@@ -6,7 +6,7 @@ use pontoon_model::{AppName, MemoryBytes, Setting, SettingKey};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The plan for a new app. Its client creates the databases and secrets, and stores the release command.
+/// The plan for a new app. Its client creates the databases and secrets, and stores the commands.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Proposal {
     pub settings: BTreeMap<SettingKey, Setting>,
@@ -17,6 +17,8 @@ pub struct Proposal {
     pub databases: Vec<ProposedDatabase>,
     /// The release command that creates the tables in its SQL database, if it has none of its own.
     pub migration: Option<String>,
+    /// The start command that first creates the tables in its SQLite file. It replaces the detected one.
+    pub migrating_start: Option<String>,
     /// The variables that its framework or its example file needs a random value for.
     pub secrets: BTreeMap<String, SecretFormat>,
     /// The variables that the deploy itself generates.

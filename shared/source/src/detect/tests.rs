@@ -498,3 +498,40 @@ fn rails_keeps_its_sqlite_databases_in_storage() {
     assert_eq!(folders(postgres, &[dockerfile]).unwrap(), "");
     assert_eq!(folders(sqlite, &[("pontoon.toml", "[container]\nimage_volumes = false")]), None);
 }
+
+#[test]
+fn a_new_python_app_gets_a_version_that_its_pinned_packages_were_made_for() {
+    let label = |files: Files, runtime| {
+        let files = Inspection::from_files(&[files, &[("main.py", "")]].concat());
+        detect(&files, &History { runtime, ..History::default() }).unwrap().label()
+    };
+    let old = ("requirements.txt", "flask\npsycopg2_binary == 2.9.9 ; os_name == 'posix'");
+    let cases: [(Files, &str); 7] = [
+        (
+            &[("requirements.txt", "numpy==2.2.0; python_version>'3.9'\nnumpy==1.24.0; python_version<='3.9'")],
+            "python-3.13",
+        ),
+        (&[old], "python-3.12"),
+        (&[old, (".python-version", "3.13")], "python-3.13"),
+        (&[("requirements.txt", "lxml==5.1.0\nPillow==9.5.0 \\\n --hash=a")], "python-3.11"),
+        (&[("requirements.txt", "Pillow>=6\nlxml==5.*\nnumpy==2.1\n# gevent==1.0")], "python-3.13"),
+        (&[("pyproject.toml", "[project]\nrequires-python = '>=3.11'\ndependencies = ['lxml==4.0']")], "python-3.11"),
+        (&[("pyproject.toml", ""), ("poetry.lock", "name = \"cffi\"\nversion = \"1.16.0\"")], "python-3.12"),
+    ];
+    for (files, expected) in cases {
+        assert_eq!(label(files, None), expected, "{files:?}");
+    }
+    assert_eq!(label(&[old], Some(Runtime::new("python-3.13", &[]))), "python-3.13");
+}
+
+#[test]
+fn a_python_package_gets_the_program_that_it_calls() {
+    let files = Inspection::from_files(&[("requirements.txt", "GitPython"), ("main.py", "")]);
+    assert_eq!(detect(&files, &History::default()).unwrap().builder, Runtime::new("python-3.13", &["git".into()]));
+}
+
+#[test]
+fn a_single_php_script_is_an_app_unless_it_is_part_of_a_site() {
+    let label = |files| detect(&Inspection::from_files(files), &History::default()).unwrap().label();
+    assert_eq!([label(&[("files.php", "")]), label(&[("mail.php", ""), ("index.html", "")])], ["php-8.4", "static"]);
+}

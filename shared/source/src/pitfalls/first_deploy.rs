@@ -77,8 +77,7 @@ impl NewApp<'_> {
     }
 
     fn example_variables(&self) -> Option<Note> {
-        let (file, text) =
-            [".env.example", ".env.sample"].into_iter().find_map(|file| Some((file, self.files.text(file)?)))?;
+        let (file, text) = self.files.env_example()?;
         let names = text.lines().filter_map(|line| Some(line.split_once('=')?.0.trim()));
         let is_name =
             |name: &&str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');

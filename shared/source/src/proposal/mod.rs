@@ -12,7 +12,7 @@ use data_encoding::{BASE64, HEXLOWER};
 use pontoon_api::builds::proposal::{Proposal, ProposedDatabase, SecretFormat};
 use pontoon_api::data::services::{AttachTo, CreateService, Kind};
 use pontoon_api::manifest::{Variable, default_size, initial_scale};
-use pontoon_model::{AppName, InvalidName, Language, Release, SettingKey, Size};
+use pontoon_model::{AppName, InvalidName, Language, Release, SettingKey, SettingOrigin, Size};
 
 use crate::{Detected, History, Inspection, dotenv, ruby};
 
@@ -40,6 +40,8 @@ const DRIVERS: [(&str, &str); 4] = [
          github.com/gomodule/redigo",
     ),
 ];
+const SQLITE_DRIVERS: &str = "aiosqlite better-sqlite3 sqlite3 ext-pdo_sqlite sqlite-jdbc github.com/mattn/go-sqlite3 \
+                              modernc.org/sqlite gorm.io/driver/sqlite github.com/glebarez/sqlite";
 const LARAVEL: &str = "laravel/framework";
 /// Packages that do not work without a secret.
 const SECRETS: [(&str, &str, SecretFormat); 5] = [
@@ -72,7 +74,7 @@ struct NewApp<'a> {
 pub fn of(files: &Inspection, detected: &Detected, history: &History) -> Proposal {
     let mut app = NewApp { files, detected, history, packages: BTreeSet::new(), example: BTreeMap::new() };
     if detected.language != Language::Static && detected.manifest.service.is_none() {
-        let example = files.text(".env.example").or(files.text(".env.sample")).unwrap_or_default();
+        let (_, example) = files.env_example().unwrap_or_default();
         (app.packages, app.example) = (dependencies::of(files), dotenv::parse(example).unwrap_or_default());
     }
     let databases = app.databases();
@@ -83,6 +85,7 @@ pub fn of(files: &Inspection, detected: &Detected, history: &History) -> Proposa
         memory: history.memory.or_else(|| app.declared_memory()).unwrap_or(Size::default().memory),
         data_folders: folders.filter(|path| !detected.settings.has_mount_at(path)).cloned().collect(),
         migration: if databases.iter().any(ProposedDatabase::is_sql) { app.migration() } else { None },
+        migrating_start: if databases.iter().any(ProposedDatabase::is_sql) { None } else { app.migrating_start() },
         databases,
         secrets: app.secrets(),
         generated: generated.map(|(name, _)| name.clone()).filter(|name| !history.variables.contains(name)).collect(),
@@ -129,10 +132,27 @@ impl NewApp<'_> {
         declared
     }
 
+    fn one_of(&self, packages: &'static str) -> Option<&'static str> {
+        packages.split_whitespace().find(|package| self.packages.contains(*package))
+    }
+
+    fn sql_server_drivers(&self) -> usize {
+        DRIVERS
+            .iter()
+            .filter(|(kind, all)| ["postgres", "mariadb"].contains(kind) && self.one_of(all).is_some())
+            .count()
+    }
+
+    /// An app with drivers for every SQL database lets its admin choose, and begins with SQLite.
+    fn offers_a_choice(&self) -> bool {
+        self.one_of(SQLITE_DRIVERS).is_some() && self.sql_server_drivers() == 2 && !self.packages.contains(LARAVEL)
+    }
+
     fn databases_of_packages(&self) -> Vec<ProposedDatabase> {
-        let with_driver = DRIVERS.into_iter().filter_map(|(kind, drivers)| {
-            Some((kind, drivers.split_whitespace().find(|driver| self.packages.contains(*driver))?))
-        });
+        if self.offers_a_choice() {
+            return Vec::new();
+        }
+        let with_driver = DRIVERS.into_iter().filter_map(|(kind, drivers)| Some((kind, self.one_of(drivers)?)));
         let is_for_mysql = self.example.get("DB_CONNECTION").is_some_and(|kind| kind == "mysql" || kind == "mariadb");
         let of_laravel =
             self.packages.contains(LARAVEL).then_some((if is_for_mysql { "mariadb" } else { "postgres" }, LARAVEL));
@@ -175,7 +195,21 @@ impl NewApp<'_> {
         // Flask apps have a manage.py too.
         let is_meant = |path: &str| path != "manage.py" || self.packages.contains("django");
         let has = |path: &str| is_meant(path) && (self.files.has_file(path) || self.files.has_folder(path));
-        crate::migrations::command(&has).map(str::to_owned)
+        let script = || crate::node::scripts(self.files).contains_key("migrate").then_some("npm run migrate");
+        crate::migrations::command(&has).or_else(script).map(str::to_owned)
+    }
+
+    /// A release command would migrate a file in a container of its own.
+    fn migrating_start(&self) -> Option<String> {
+        let start = self.detected.effective.get(&SettingKey::Start)?;
+        let is_python = self.detected.builder.name().starts_with("python");
+        let has_sqlite = is_python || self.one_of(SQLITE_DRIVERS).or(self.one_of("prisma[sqlite]")).is_some();
+        let has_server = self.provides("DATABASE_URL") || (self.sql_server_drivers() > 0 && !self.offers_a_choice());
+        let is_up_to_us = start.origin == SettingOrigin::Detected && ruby::sqlite_folder(self.files).is_none();
+        if !has_sqlite || has_server || !is_up_to_us || self.history.is_below_level_7 {
+            return None;
+        }
+        Some(format!("{} && {}", self.migration()?, start.value))
     }
 
     fn secrets(&self) -> BTreeMap<String, SecretFormat> {
@@ -215,7 +249,10 @@ pub fn creation(database: &ProposedDatabase, app: &AppName) -> Result<CreateServ
 
 /// For people: pairs of a label and its value.
 pub fn describe(proposal: &Proposal, app: &AppName) -> Result<Vec<(String, String)>, InvalidName> {
-    let mut rows = Vec::from_iter(proposal.settings.iter().map(|(key, one)| (key.to_string(), one.to_string())));
+    let mut rows = Vec::from_iter(proposal.settings.iter().map(|(key, one)| match (key, &proposal.migrating_start) {
+        (SettingKey::Start, Some(command)) => (key.to_string(), format!("{command} (with migrations for SQLite)")),
+        _ => (key.to_string(), one.to_string()),
+    }));
     let mut add = |label: &str, text: String| rows.push((label.to_owned(), text));
     let has_volume = proposal.settings.keys().any(|key| matches!(key, SettingKey::Volume(_)));
     if !proposal.data_folders.is_empty() {

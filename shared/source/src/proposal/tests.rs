@@ -20,6 +20,9 @@ fn databases_follow_from_the_exact_names_of_production_dependencies() {
         (&[("requirements.txt", "psycopg[binary]\nPyMySQL\nredis")], "postgres DATABASE_URL, valkey REDIS_URL"),
         (&[("requirements.txt", "# psycopg\nfakeredis")], ""),
         (&[("package.json", r#"{"dependencies": {"@types/pg": "8"}, "devDependencies": {"pg": "8"}}"#)], ""),
+        (&[("package.json", r#"{"dependencies": {"pg": "8", "sqlite3": "5"}}"#)], postgres),
+        (&[("package.json", r#"{"dependencies": {"pg": "8", "sqlite3": "5", "mysql2": "3", "redis": "4"}}"#)], ""),
+        (&[mongoose, (".example.env", "DB=mongodb://localhost/shop")], "mongodb DB"),
         (&[mongoose, (".env.example", "DB=mongodb://localhost/shop")], "mongodb DB"),
         (&[mongoose, ("pontoon.toml", "[env]\nMONGODB_URI = 'mongodb://elsewhere'")], ""),
         (&[mongoose, ("pontoon.toml", "[env]\nA.service = 'redis'\nB.service = 'redis'")], "valkey A, valkey-2 B"),
@@ -52,4 +55,17 @@ fn a_second_attempt_proposes_only_what_is_missing() {
     let variables = ["SECRET_KEY", "DATABASE_URL"].map(String::from).into();
     let second = proposed(&files, &History { variables, ..History::default() });
     assert!(second.databases.is_empty() && second.secrets.is_empty() && second.migration.is_none());
+}
+
+#[test]
+fn an_app_without_a_database_server_migrates_when_it_starts() {
+    let start = |more: Files| {
+        let files = Inspection::from_files(&[&[("manage.py", ""), ("a/wsgi.py", "application = 1")], more].concat());
+        of(&files, &crate::detect(&files, &History::default()).unwrap(), &History::default()).migrating_start
+    };
+    let django = ("requirements.txt", "django");
+    assert!(start(&[django]).unwrap().starts_with("python manage.py migrate && gunicorn"));
+    assert_eq!(start(&[("requirements.txt", "django\npsycopg")]), None);
+    assert_eq!(start(&[django, ("Procfile", "web: ./serve")]), None);
+    assert_eq!(start(&[django, ("pontoon.toml", "[env]\nDATABASE_URL = 'elsewhere'")]), None);
 }

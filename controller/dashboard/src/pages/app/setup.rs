@@ -81,6 +81,11 @@ impl Setup {
         if self.settings.contains_key(&SettingKey::Release) || !plan.databases.iter().any(|one| one.is_sql()) {
             plan.migration = None;
         }
+        let has_command = [SettingKey::Start, SettingKey::Release].iter().any(|key| self.settings.contains_key(key));
+        if has_command || form.is_on(NO_DATABASE) || self.variables.contains_key("DATABASE_URL") {
+            plan.migrating_start = None;
+        }
+        self.settings.extend(plan.migrating_start.clone().map(|command| (SettingKey::Start, command)));
         self.settings.extend(plan.migration.clone().map(|command| (SettingKey::Release, command)));
         self.variables.extend(proposal::generate_secrets(&plan));
         for database in &plan.databases {
