@@ -1494,6 +1494,7 @@ fn golden_bytes_of_every_row() {
         user: None,
         restore_point: None,
         superseded_by: None,
+        replaces_unhealthy: false,
         base_images: BaseImages::Current,
     };
     row(&mut text, "Deployment", &deployment);
@@ -1501,6 +1502,7 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "Deployment.base_images", &Deployment { base_images, ..deployment.clone() });
     let superseded_by = Some(DeploymentId(9));
     row(&mut text, "Deployment.superseded_by", &Deployment { superseded_by, ..deployment.clone() });
+    row(&mut text, "Deployment.replaces_unhealthy", &Deployment { replaces_unhealthy: true, ..deployment.clone() });
     row(&mut text, "Deployment.restore_point", &Deployment { restore_point: Some(Timestamp(5)), ..deployment.clone() });
     let phase = Phase::Releasing { servo: Some(ServoId(3)) };
     row(&mut text, "Deployment", &Deployment { phase, ..deployment.clone() });

@@ -129,3 +129,29 @@ fn invalid_and_outdated_changes_are_refused_and_so_is_a_promotion_without_the_se
         PromoteRelease { app: name("production"), from: name("shop"), release: ReleaseNumber(1), version: None };
     refused(world.apply(promote), Conflict, "volume.data");
 }
+
+#[test]
+fn an_app_that_answers_with_errors_can_get_a_volume() {
+    let fail_checks = |world: &mut World, release| {
+        for _ in 0..5 {
+            world.settle();
+            world.hear();
+            world.obey();
+            for servo in Vec::from_iter(world.state.servos().cloned()) {
+                if servo.release == ReleaseNumber(release) && servo.status == ServoStatus::Ready {
+                    world.report(servo.id, ServoStatus::Unhealthy { http_status: Some(500) });
+                }
+            }
+        }
+    };
+    for (was_unhealthy, expected) in [(true, 2), (false, 1)] {
+        let (mut world, mut source) = (running(), planned(2, "serve"));
+        if was_unhealthy {
+            fail_checks(&mut world, 1);
+        }
+        source.settings.volumes.insert("data".into(), VolumeSettings { path: "/data".into(), size: None });
+        build(&mut world, source, Some(102));
+        fail_checks(&mut world, 2);
+        assert_eq!(world.state.live_release(&name("shop")).unwrap().number, ReleaseNumber(expected));
+    }
+}

@@ -143,6 +143,7 @@ impl State {
         self.put_deployment(Deployment {
             restore_point: None,
             superseded_by: None,
+            replaces_unhealthy: false,
             base_images: pontoon_model::BaseImages::Current,
             user: self.actor.clone(),
             id,

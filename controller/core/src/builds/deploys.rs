@@ -384,12 +384,21 @@ impl State {
         self.begin_deployment(name, number, self.first_phase(name, number))
     }
 
+    /// An API may well answer 400 to `/`, so that only gets a warning.
+    pub(crate) fn fails_its_check(&self, servo: &pontoon_model::Servo) -> bool {
+        let pontoon_model::ServoStatus::Unhealthy { http_status } = servo.status else { return false };
+        let has_path = self.release(&servo.app, servo.release).is_some_and(|release| release.health.path.is_some());
+        has_path || http_status != Some(400)
+    }
+
     /// Starts a deployment of an existing release; it supersedes the current one.
     pub(crate) fn begin_deployment(&mut self, name: &AppName, release: ReleaseNumber, phase: Phase) -> DeploymentId {
         let id = DeploymentId(self.next_id());
         if let Some(app) = self.apps.get(name).cloned() {
             self.supersede(&app, id);
         }
+        let replaces_unhealthy = self.header.feature_level >= crate::level::FINDINGS
+            && self.servos_of(name).any(|servo| self.is_live(servo) && self.fails_its_check(servo));
         self.put_deployment(Deployment {
             id,
             app: name.clone(),
@@ -400,6 +409,7 @@ impl State {
             user: self.actor.clone(),
             restore_point: None,
             superseded_by: None,
+            replaces_unhealthy,
             base_images: pontoon_model::BaseImages::Current,
         });
         if let Some(app) = self.apps.get(name).cloned() {

@@ -29,6 +29,9 @@ pub struct Deployment {
     /// The deployment that started before this one had gone live.
     #[since(7)]
     pub superseded_by: Option<DeploymentId>,
+    /// The live release failed its health check when this began. A deployment in place stops the servos that show it.
+    #[since(7)]
+    pub replaces_unhealthy: bool,
 }
 
 impl Deployment {

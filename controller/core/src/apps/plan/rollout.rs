@@ -128,17 +128,17 @@ fn describe_exit(servo: &Servo, exit: &Exit) -> String {
 /// Why a deployment is worse than the live release: its servos fail their health check and those of the live release do not.
 /// `None` if there is no live release.
 fn answers_with_errors(state: &State, app: &App, deployment: &Deployment) -> Option<String> {
-    // An API may well answer that to `/`, so it only gets a warning.
-    let is_refusal = |servo: &Servo| {
-        servo.status == ServoStatus::Unhealthy { http_status: Some(400) } && !has_health_path(state, servo)
-    };
     let first = |deployment| {
         servos_of_deployment(state, app, deployment)
-            .filter(|servo| !is_refusal(servo))
+            .filter(|servo| state.fails_its_check(servo))
             .find_map(|servo| unhealthy(state, &servo))
     };
     let live = app.live.filter(|live| live.deployment != deployment.id)?;
-    let wrong = first(deployment.id).filter(|_| first(live.deployment).is_none())?;
+    let has_stopped_them = matches!(deployment.phase, Phase::InPlace { .. });
+    if first(live.deployment).is_some() || (has_stopped_them && deployment.replaces_unhealthy) {
+        return None;
+    }
+    let wrong = first(deployment.id)?;
     Some(format!(
         "{wrong}, and {} is healthier; if that is intended, set [health] path in pontoon.toml to one that answers 200",
         live.release
