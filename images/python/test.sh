@@ -116,7 +116,8 @@ RUN apt-get update && apt-get install --yes --no-install-recommends python3 pyth
  && ln -s python3.13 /usr/local/bin/python3 && rm -r /usr/bin/python3* /usr/lib/python3*
 RECIPE
     "$images/build.sh" --runtime python-0 >"$work/log" 2>&1 || fail "$(tail "$work/log")"
-    source_with requirements.txt 'itsdangerous' main.py 'import itsdangerous, sys; print("from", sys.base_prefix)'
+    source_with requirements.txt 'itsdangerous' main.py \
+        'import itsdangerous, socket, sys; socket.getprotobyname("tcp"); print("from", sys.base_prefix)'
     build python-0 "$source"
     [ "$(in_servo python-0 'python main.py')" = 'from /usr/local' ] || fail "$(in_servo python-0 'python main.py')"
     if "$images/build.sh" --runtime python-1 >"$work/log" 2>&1; then fail "an image that cannot be pulled should be missed"; fi

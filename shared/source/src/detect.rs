@@ -259,6 +259,9 @@ fn version(
         )));
         version = older;
     }
+    if language == "java" && is_open && !is_below_level_7 && java::needs_version_8(files) {
+        version = runtimes::with_version(language, "8").unwrap_or(version);
+    }
     if is_below_level_7 && (!version.is_in_level_6 || manifest.build.prune.is_some()) {
         let what = if version.is_in_level_6 { "[build] prune".to_owned() } else { version.label() };
         return Err(SourceError::Bad(format!(

@@ -245,7 +245,8 @@ fn is_requirements(path: &str) -> bool {
 
 /// Files that are read because they may tell the app's language, its version or how it starts. Of long ones the beginning is
 /// enough.
-const READ: [&str; 44] = [
+const READ: [&str; 45] = [
+    ".flaskenv",
     "mix.exs",
     "prisma/schema.prisma",
     "astro.config.mjs",
@@ -306,6 +307,7 @@ fn is_read(path: &str) -> bool {
         || platforms::is_platform_file(path)
         || is_requirements(path)
         || MODULES.contains(&path)
+        || (path.ends_with(".py") && !path.contains('/'))
         || crate::python::may_be_in_package(path)
         || java::GRADLE.contains(&path)
         || java::SETTINGS.contains(&path)

@@ -41,6 +41,15 @@ pub(super) fn compatible(files: &Inspection) -> Option<Wanted> {
     Some(Wanted::new(next.unwrap_or(wanted).to_string(), from))
 }
 
+/// Spring Boot supports Java 11 since 2.1.
+pub(super) fn needs_version_8(files: &Inspection) -> bool {
+    let of_parent = |name| xml::values_in(files.text("pom.xml").unwrap_or_default(), "parent", name).concat();
+    let is_old = ["1.", "2.0."].iter().any(|start| of_parent("version").starts_with(start));
+    let asks_for_another =
+        toolchain(files).or_else(|| pinned(files)).or_else(|| target(files)).is_some_and(|(named, _)| named > 8);
+    of_parent("artifactId") == "spring-boot-starter-parent" && is_old && !asks_for_another
+}
+
 pub(super) fn other_version(files: &Inspection, chosen: u32) -> Option<Note> {
     let (named, from) = toolchain(files).or_else(|| pinned(files)).or_else(|| target(files))?;
     (named != chosen).then(|| {

@@ -150,6 +150,7 @@ pub(super) fn detect(
         ([(rules, file)], _) | ([], Some((rules, file))) => Ok((rules, (*file).into())),
         ([], None) => match (found.first(), processes_from) {
             (Some((rules, file)), _) => Ok((rules, (*file).into())),
+            (None, Some(from)) if web.is_some_and(|line| line.contains(php::SERVER)) => Ok((&php::RULES, from)),
             (None, Some(from)) => Ok((&PROCFILE, from)),
             (None, None) => match php::only_script(files) {
                 Some(script) => Ok((&php::RULES, script.into())),

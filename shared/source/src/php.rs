@@ -14,8 +14,11 @@ use super::versions::{self, Wanted};
 pub(super) const RULES: Rules =
     Rules { language: "php", manifests: &["composer.json"], files: &["index.php", "public/index.php"], version, web };
 
-/// The folders that frameworks serve, and at last the top folder.
-const ROOTS: [&str; 7] = ["public", "web", "html", "webroot", "www", "pub", "."];
+/// Only the images of PHP have it.
+pub(super) const SERVER: &str = "/pontoon/serve-php";
+
+/// The folders that frameworks serve, the top folder, and those of plain apps.
+const ROOTS: [&str; 10] = ["public", "web", "html", "webroot", "www", "pub", ".", "public_html", "htdocs", "src"];
 
 /// Extensions that Debian has in packages of their own, and the images do not.
 const EXTENSIONS: [&str; 21] = [
@@ -80,15 +83,10 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
             "this is a PHP app, but its document root is unknown: looked for a Procfile, for [processes] in \
              pontoon.toml, and for index.php in the top folder and in {}. Add an index.php, or write for example `web = \
              \"/pontoon/serve-php FOLDER\"` below [processes] in pontoon.toml",
-            ROOTS[..ROOTS.len() - 1].join(", ")
+            Vec::from_iter(ROOTS.into_iter().filter(|root| *root != ".")).join(", ")
         ))
     })?;
-    Ok(Web {
-        command: format!("/pontoon/serve-php {root}"),
-        because: because.into(),
-        is_site: false,
-        build: Vec::new(),
-    })
+    Ok(Web { command: format!("{SERVER} {root}"), because: because.into(), is_site: false, build: Vec::new() })
 }
 
 /// The Debian packages of the extensions that the app, or a package in its lock file, requires.

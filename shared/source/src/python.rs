@@ -66,10 +66,21 @@ fn project(files: &Inspection) -> Option<toml::Value> {
 /// The paths of those modules, each with its name. What is below `src` can only be imported once uv has installed it.
 fn modules_of_package(files: &Inspection) -> Vec<(String, String)> {
     let name = project(files).and_then(|project| Some(project.get("name")?.as_str()?.to_lowercase().replace('-', "_")));
-    let is_plain = |name: &String| name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
-    let Some(name) = name.filter(is_plain) else { return Vec::new() };
+    let Some(name) = name.filter(|name| is_plain(name)) else { return Vec::new() };
     let top = if files.has_folder(&name) || files.has_file("requirements.txt") { "" } else { "src/" };
     IN_PACKAGE.map(|file| (format!("{top}{name}/{file}"), module_of(&format!("{name}/{file}")))).into()
+}
+
+/// The same for the module that `flask run` would import.
+fn modules_of_flaskenv(files: &Inspection) -> Vec<(String, String)> {
+    let variables = crate::dotenv::parse(files.text(".flaskenv").unwrap_or_default()).unwrap_or_default();
+    let name = variables.get("FLASK_APP").and_then(|value| value.split(':').next()).map(module_of);
+    let Some(name) = name.filter(|name| is_plain(name)) else { return Vec::new() };
+    [format!("{name}.py"), format!("{name}/__init__.py")].map(|path| (path, name.clone())).into()
+}
+
+fn is_plain(module: &str) -> bool {
+    module.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
 }
 
 fn module_of(path: &str) -> String {
@@ -194,7 +205,8 @@ fn served(files: &Inspection, has: impl Fn(&str) -> bool, has_script: bool) -> O
     let needs_asgi = has("channels") || has("daphne");
     let is_asgi_project = ASGI_PACKAGES.into_iter().any(&has) && !WSGI_PACKAGES.into_iter().any(&has);
     let usual = django("/asgi.py").filter(|_| needs_asgi).chain(MODULES).chain(django("/wsgi.py"));
-    let packaged = if has_script { Vec::new() } else { modules_of_package(files) };
+    let packaged =
+        if has_script { Vec::new() } else { [modules_of_flaskenv(files), modules_of_package(files)].concat() };
     usual.map(|path| (path.to_owned(), module_of(path))).chain(packaged).find_map(|(path, module)| {
         let text = files.text(&path).filter(|text| !OWN_SERVER.iter().any(|call| text.contains(call)))?;
         let is_made_by = |name: &&str| text.lines().any(|line| is_function(line, name));
@@ -265,7 +277,12 @@ mod tests {
     #[test]
     fn an_app_that_is_laid_out_like_a_library_is_served_or_its_programs_are_named() {
         let project = ("pyproject.toml", "[project]\nname = 'My-Wiki'\nscripts = { wiki = 'a:b' }");
-        let cases: [(Files, &str); 4] = [
+        let cases: [(Files, &str); 6] = [
+            (
+                &[project, (".flaskenv", "FLASK_APP=chat"), ("chat/__init__.py", "def create_app():")],
+                "chat:create_app()",
+            ),
+            (&[project, (".flaskenv", "FLASK_APP=blog.py"), ("blog.py", "app = 1")], " blog:app"),
             (&[project, ("src/my_wiki/wsgi.py", "application = 1")], " my_wiki.wsgi:application"),
             (&[project, ("my_wiki/server.py", "app = 1"), ("main.py", "")], "python main.py"),
             (&[project, ("other/server.py", "app = 1")], "installs them: wiki"),

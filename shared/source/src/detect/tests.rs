@@ -534,4 +534,23 @@ fn a_python_package_gets_the_program_that_it_calls() {
 fn a_single_php_script_is_an_app_unless_it_is_part_of_a_site() {
     let label = |files| detect(&Inspection::from_files(files), &History::default()).unwrap().label();
     assert_eq!([label(&[("files.php", "")]), label(&[("mail.php", ""), ("index.html", "")])], ["php-8.4", "static"]);
+    assert_eq!(label(&[("files.php", ""), ("Procfile", "web: ln -sf a b && /pontoon/serve-php .")]), "php-8.4");
+}
+
+#[test]
+fn older_layouts_are_planned_or_named() {
+    let pom = |version| {
+        format!("<parent><artifactId>spring-boot-starter-parent</artifactId><version>{version}</version></parent>")
+    };
+    let front_end = ("app/package.json", r#"{"scripts": {"build": "webpack"}}"#);
+    let cases: [(Files, &str); 4] = [
+        (&[("pom.xml", &pom("1.5.3.RELEASE"))], "java-8"),
+        (&[("pom.xml", &pom("3.1.0"))], "java-21"),
+        (&[("composer.json", "{}"), ("src/index.php", "")], "serve-php src"),
+        (&[("package.json", "{}"), ("server.js", ""), front_end], "build='cd app && npm install"),
+    ];
+    for (files, expected) in cases {
+        let found = format!("{:?}", detect(&Inspection::from_files(files), &History::default()).unwrap());
+        assert!(found.contains(expected), "{files:?}: {found}");
+    }
 }

@@ -39,6 +39,9 @@ pub(super) fn of(app: &App<'_>, notes: &mut Vec<Note>) -> Result<(Option<Node>, 
     }
     let is_added = runtime.language != "node";
     let folder = if is_added { folder(app, notes) } else { files.has_file("package.json").then_some("") };
+    if !is_added {
+        notes.extend(unbuilt_beside_server(app));
+    }
     if is_added && folder.is_none() && !may_call_node(app) {
         return Ok((None, None));
     }
@@ -49,6 +52,20 @@ pub(super) fn of(app: &App<'_>, notes: &mut Vec<Note>) -> Result<(Option<Node>, 
     let runtime = if is_added { versions::choose("node", wanted.as_ref(), None)? } else { *runtime };
     let node = Node { runtime, is_added, least_patch: wanted.and_then(|wanted| wanted.least_patch(&runtime)) };
     Ok((Some(node), folder.map(|folder| Packages::of(app, folder)).transpose()?))
+}
+
+/// For a new Node app that builds nothing itself.
+fn unbuilt_beside_server(App { files, manifest, history, .. }: &App<'_>) -> Option<Note> {
+    let builds = |path: &str| Package::at(files, path).is_ok_and(|one| one.builds());
+    let has_step = manifest.build.command.is_some() || node::scripts(files).contains_key("postinstall");
+    if has_step || builds("package.json") || history.live_has_web.is_some() {
+        return None;
+    }
+    let folder = FOLDERS.into_iter().chain(["app"]).find(|folder| builds(&format!("{folder}/package.json")))?;
+    Some(Note::warning(format!(
+        "{folder}/package.json is not built. If it is this app's front end, run `pontoon settings set build='cd \
+         {folder} && npm install --include=dev && npm run build && rm -r node_modules'`"
+    )))
 }
 
 /// A command, a hook or a plugin may build a package.json in any folder, and some gems run JavaScript.
