@@ -23,6 +23,8 @@ pub(crate) fn last(lines: impl DoubleEndedIterator<Item = LogLine>) -> Vec<Strin
 pub(crate) fn last_with_cause(mut lines: Vec<LogLine>) -> Vec<String> {
     let first_kept = lines.len().saturating_sub(Exit::MAX_LINES);
     let cause = lines.iter().rposition(|line| pontoon_proto::observed::Symptom::in_output(&line.text).is_some());
+    let is_frame = |line: &LogLine| line.text.starts_with([' ', '\t']) || line.text.is_empty();
+    let cause = cause.or_else(|| lines.iter().rposition(|line| !is_frame(line)));
     if let Some(cause) = cause.filter(|at| *at < first_kept) {
         lines.swap(cause, first_kept);
         lines[first_kept + 1].text = "…".to_owned();
@@ -51,8 +53,10 @@ mod tests {
 
     #[test]
     fn a_cause_above_a_long_stack_trace_is_kept() {
-        let texts = ["KeyError: 'MAIL_KEY'"].into_iter().chain(["  at main"; 50]);
-        let kept = last_with_cause(texts.map(|text| LogLine { at: None, stderr: true, text: text.into() }).collect());
-        assert_eq!(kept[..3], ["KeyError: 'MAIL_KEY'", "…", "  at main"]);
+        for cause in ["KeyError: 'MAIL_KEY'", "Caused by: anything"] {
+            let texts = [cause].into_iter().chain(["  at main"; 50]);
+            let lines = texts.map(|text| LogLine { at: None, stderr: true, text: text.into() });
+            assert_eq!(last_with_cause(lines.collect())[..3], [cause, "…", "  at main"]);
+        }
     }
 }

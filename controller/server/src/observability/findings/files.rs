@@ -6,7 +6,7 @@ use pontoon_api::apps::findings::Finding;
 use pontoon_api::states::FindingCode as Code;
 use pontoon_core::level;
 use pontoon_kit::shell::quoted;
-use pontoon_model::{ProcessName, Timestamp, VolumeSettings};
+use pontoon_model::{ProcessName, SettingKey, Timestamp, VolumeSettings};
 use pontoon_proto::observed::{SetAside, Written};
 
 use super::{Case, finding};
@@ -129,7 +129,7 @@ pub(super) fn how_to_keep(case: &Case<'_>, written: &Written, migrate: Option<&s
     let commands = [("start", Some(start)), ("release", release.or(migrate))].into_iter();
     let linked = commands.filter_map(|(key, line)| Some(format!(" {key}={}", quoted(&format!("{links}{}", line?)))));
     let set = case.command(&format!("settings set {volume}{}", String::from_iter(linked)));
-    format!("This moves it into a volume, and leaves a link among the app's code: {set}")
+    format!("This moves the file into a volume, and leaves a link among the app's code: {set}")
 }
 
 /// That of the volume at this path, or one that no other has.
@@ -141,7 +141,12 @@ fn volume_name(case: &Case<'_>, path: &str) -> String {
     while name.is_empty() || volumes.contains_key(&name) || stored.is_some_and(|row| row.volumes.contains_key(&name)) {
         name.push('2');
     }
-    mounted.unwrap_or(name)
+    // Its deploy may have failed after it took the files.
+    let planned = case.app.settings.iter().find_map(|(key, value)| match key {
+        SettingKey::Volume(name) if value == path => Some(name.clone()),
+        _ => None,
+    });
+    mounted.or(planned).unwrap_or(name)
 }
 
 fn files(count: u64) -> String {

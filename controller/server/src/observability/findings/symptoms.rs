@@ -14,6 +14,8 @@ use super::{Case, databases, finding};
 
 const TRUST_THE_PROXY: &str = "Pontoon ends HTTPS before the app. Make the app trust the header X-Forwarded-Proto \
     (Django: SECURE_PROXY_SSL_HEADER, Flask: ProxyFix, Express: trust proxy), or set its public URL with https://";
+const SERVE_WITH_DJANGO: &str = "Django needs the package whitenoise, a STATIC_ROOT, and \
+    `MIDDLEWARE.insert(1, 'whitenoise.middleware.WhiteNoiseMiddleware')` in its settings";
 const MOST_LISTED: usize = 4;
 
 pub(super) fn findings(case: &Case<'_>, symptoms: &BTreeSet<Symptom>) -> Vec<Finding> {
@@ -140,10 +142,10 @@ fn assets(case: &Case<'_>, symptoms: &BTreeSet<Symptom>) -> Option<Finding> {
     if failed.is_empty() {
         return None;
     }
+    let is_python = case.release().is_some_and(|release| release.language == pontoon_model::Language::Python);
+    let hint = if is_python { SERVE_WITH_DJANGO } else { "A bundler needs / as its base" };
     let fix = format!(
-        "If a tool makes these files, run it in the build: {}. If they exist, make the app serve them at these paths. \
-         A bundler needs / as its base. Django needs the package whitenoise, a STATIC_ROOT, and \
-         `MIDDLEWARE.insert(1, 'whitenoise.middleware.WhiteNoiseMiddleware')` in its settings",
+        "If a tool makes these files, run it in the build: {}. If they exist, make the app serve them there. {hint}",
         case.command("settings set build=COMMAND")
     );
     Some(finding(Code::AssetsFail, "", format!("its first page cannot load {}", listed(failed)), fix))
