@@ -17,8 +17,9 @@ const SECRET_NAMES: &str = ".env .env.local .env.production .htpasswd .npmrc cre
 /// Files with these endings are settings if they have one of these names. Pages often load JSON on purpose.
 const SETTINGS_ENDINGS: &str = "cfg conf inc ini properties py toml yaml yml";
 const SETTINGS_NAMES: &str = "application config credentials database db docker-compose parameters secrets settings";
-const SKIPPED: &str =
-    ".git .next .venv __pycache__ migrations node_modules proc site-packages sys test tests usr vendor";
+const SKIPPED: &str = ".git .next .venv __pycache__ install migrations node_modules site-packages test tests vendor";
+/// Also skipped for an app whose folder is the root.
+const SYSTEM: &str = "proc sys usr";
 /// What is in these is often served without the folder's name.
 const PUBLIC: &str = "build dist htdocs html public public_html static web www wwwroot";
 const MOST_ENTRIES: usize = 3_000;
@@ -44,7 +45,9 @@ async fn check(visitor: &Visitor<'_>, path: &Path, start: &[u8]) -> Option<Sympt
 
 /// The paths at which private files may be served, each with the start of its file. Databases come first.
 fn candidates(source: &Folder) -> Vec<(PathBuf, Vec<u8>)> {
-    let enters = |path: &Path| path.iter().count() < MOST_DEPTH && !path.iter().any(|name| is_one_of(name, SKIPPED));
+    let is_root = source.has("proc");
+    let is_skipped = |name: &std::ffi::OsStr| is_one_of(name, SKIPPED) || (is_root && is_one_of(name, SYSTEM));
+    let enters = |path: &Path| path.iter().count() < MOST_DEPTH && !path.iter().any(is_skipped);
     let mut files = source.files("".as_ref(), MOST_ENTRIES, &enters);
     files.retain(|file| file.metadata.len() > 0 && is_private(&file.path));
     files.sort_by_key(|file| (!is_database(&file.path), file.path.iter().count()));
@@ -83,5 +86,12 @@ mod tests {
         let insides = Insides { process: Some(process.path().into()), ..Insides::default() };
         let found = probe(&Visitor::new(address, "shop"), &insides).await;
         assert_eq!(found, [Symptom::FileExposed { path: "/old/shop.sql.gz".into() }]);
+    }
+
+    #[test]
+    fn neither_the_system_nor_the_schema_of_an_installer_is_private() {
+        for (files, expected) in [("usr/a.db", 1), ("usr/a.db proc/1", 0), ("install/schema.sql", 0)] {
+            assert_eq!(candidates(&Folder::open(folder_with(files).path()).unwrap()).len(), expected, "{files}");
+        }
     }
 }

@@ -15,6 +15,8 @@ const MOST_REDIRECTS: usize = 8;
 const MOST_ASSETS: usize = 20;
 /// Of wrong addresses in a page.
 const MOST_NAMED: usize = 3;
+/// A longer page may only write about errors.
+const ERROR_PAGE_BYTES: usize = 4 * 1024;
 const PAGE_BYTES: usize = 256 * 1024;
 
 /// Without `expects_page`, only a server error at `/` counts.
@@ -63,10 +65,17 @@ fn is_failure(response: &Response<Vec<u8>>, expects_page: bool) -> bool {
     let is_api = wants_upgrade || content_type(response).contains("json");
     let asks_for_password = response.body().windows(8).any(|word| word.eq_ignore_ascii_case(b"password"));
     match response.status().as_u16() {
+        200 => response.body().len() < ERROR_PAGE_BYTES && shows_fatal_error(response.body()),
         400 | 404 => expects_page && !is_api,
         403 => expects_page && !is_api && !asks_for_password,
         status => status >= 500,
     }
+}
+
+/// PHP, and apps that imitate it, do that without changing the status.
+fn shows_fatal_error(page: &[u8]) -> bool {
+    let page = String::from_utf8_lossy(page);
+    page.split(['>', '\n']).any(|text| text.starts_with("Fatal error:") || text == "Fatal error</b")
 }
 
 async fn check_content(visitor: &Visitor<'_>, mut base: Url, page: &str, cookies: &str) -> Vec<Symptom> {
@@ -161,7 +170,9 @@ pub(super) mod tests {
     #[tokio::test]
     async fn what_would_stop_a_visitor_is_a_symptom() {
         let style = "200 X|content-type: text/css; charset=utf-8||";
-        let cases: [(&[(&str, &str)], &str); 12] = [
+        let cases: [(&[(&str, &str)], &str); 14] = [
+            (&[("", &page("<h2>Fatal error: no database</h2>"))], "status: 200"),
+            (&[("", &page("<h2>On PHP's Fatal error: a story</h2>"))], "[]"),
             (&[("GET / ", "302 X|location: setup.php||"), ("", "500 X||")], "[]"),
             (&[("proto: https", "500 X||"), ("", "301 X|location: https://shop/||")], "PageFails"),
             (&[("", "301 X|location: https://shop/||")], "RedirectLoop"),

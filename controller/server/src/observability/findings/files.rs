@@ -105,31 +105,60 @@ pub(super) fn how_to_keep(case: &Case<'_>, written: &Written, migrate: Option<&s
     if case.state.project_of(&case.app.name).is_some() {
         return format!("Keep it in a volume at {folder}, which the compose file names. The files are moved there");
     }
-    let own_command = |process| Some(case.release()?.processes.get(&process)?.command.as_str());
-    let volume = quoted(&format!("volume.{}={folder}", volume_name(case, folder)));
-    let (start, release) = (own_command(ProcessName::web()).unwrap_or_default(), own_command(ProcessName::release()));
-    let added = match (release, migrate) {
-        (None, Some(line)) => format!(" release={}", quoted(line)),
+    // The deploy would start the app without the places that it leaves out.
+    let is_wanted = |one: &&Written| {
+        let is_dismissed = case.app.dismissed.contains(&format!("{}:{}", Code::NoVolume, one.path));
+        one.path == written.path || !is_dismissed
+    };
+    let all = Vec::from_iter(places(case).iter().map(|place| place.written).filter(is_wanted));
+    let (loose, folders): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| one.is_loose);
+    let linked = linking_commands(case, &loose, migrate);
+    let mut paths = BTreeSet::from_iter(folders.iter().take(MOST_FINDINGS).map(|one| one.path.as_str()));
+    paths.extend([folder].into_iter().chain(linked.is_some().then_some(HOME)));
+    let volume = |path: &&str| format!(" {}", quoted(&format!("volume.{}={path}", volume_name(case, path))));
+    let commands = match (&linked, command_of(case, &ProcessName::release()), migrate) {
+        (Some(commands), ..) => commands.clone(),
+        (None, None, Some(line)) => format!(" release={}", quoted(line)),
         _ => String::new(),
     };
-    let set = case.command(&format!("settings set {volume}{added}"));
-    if !written.is_loose {
-        return format!("Make the folder a volume, with these files in it: {set}");
+    let set = case.command(&format!("settings set{}{commands}", String::from_iter(paths.iter().map(volume))));
+    match (written.is_loose, linked) {
+        (true, None) => format!("It lies among the app's code. Make the app keep it in {HOME}; {set} moves it there"),
+        _ if paths.len() > 1 => {
+            format!("This moves the files of all such findings that you have not dismissed into volumes: {set}")
+        }
+        (true, Some(_)) => {
+            format!("This moves the file into a volume, and puts it among the app's code at each start: {set}")
+        }
+        (false, _) => format!("Make the folder a volume, with these files in it: {set}"),
     }
-    let loose = Vec::from_iter(places(case).iter().map(|place| place.written).filter(|one| one.is_loose));
-    let name = |one: &Written| one.path.rsplit('/').next().unwrap_or_default().to_owned();
-    let have_own_names = BTreeSet::from_iter(loose.iter().copied().map(name)).len() == loose.len();
+}
+
+fn command_of<'a>(case: &'a Case<'_>, process: &ProcessName) -> Option<&'a str> {
+    Some(&case.release()?.processes.get(process)?.command)
+}
+
+/// The settings by which the app finds its loose files in their volume, if that is possible.
+fn linking_commands(case: &Case<'_>, loose: &[&Written], migrate: Option<&str>) -> Option<String> {
+    let start = command_of(case, &ProcessName::web()).filter(|start| !start.is_empty())?;
+    let kept_at = |one: &Written| format!("{HOME}/{}", one.path.rsplit('/').next().unwrap_or_default());
+    let have_own_names = BTreeSet::from_iter(loose.iter().copied().map(kept_at)).len() == loose.len();
     let has_workers = case.servos().any(|servo| servo.process != ProcessName::web());
-    if start.is_empty() || !case.shows_commands || loose.len() > MOST_LINKED || !have_own_names || has_workers {
-        return format!("It lies among the app's code. Make the app keep it in {HOME}; {set} moves it there");
+    if !case.shows_commands || !(1..=MOST_LINKED).contains(&loose.len()) || !have_own_names || has_workers {
+        return None;
     }
-    let link =
-        |one: &&Written| format!("ln -sf {} {} && ", quoted(&format!("{HOME}/{}", name(one))), quoted(&one.path));
-    let links = String::from_iter(loose.iter().map(link));
-    let commands = [("start", Some(start)), ("release", release.or(migrate))].into_iter();
-    let linked = commands.filter_map(|(key, line)| Some(format!(" {key}={}", quoted(&format!("{links}{}", line?)))));
-    let set = case.command(&format!("settings set {volume}{}", String::from_iter(linked)));
-    format!("This moves the file into a volume, and leaves a link among the app's code: {set}")
+    // Behind a link, a script would look for its neighbours in the volume.
+    let is_script = |one: &&Written| [".php", ".js"].iter().any(|ending| one.path.ends_with(ending));
+    let (scripts, others): (Vec<_>, Vec<_>) = loose.iter().copied().partition(is_script);
+    let [copies, links] = [("cp", scripts), ("ln -sf", others)].map(|(program, files)| {
+        String::from_iter(
+            files.iter().map(|one| format!("{program} {} {} && ", quoted(&kept_at(one)), quoted(&one.path))),
+        )
+    });
+    // It runs before the volume gets the files, so it has nothing to copy.
+    let release = command_of(case, &ProcessName::release()).or(migrate);
+    let release = release.map(|line| format!(" release={}", quoted(&format!("{links}{line}")))).unwrap_or_default();
+    Some(format!(" start={}{release}", quoted(&format!("{copies}{links}{start}"))))
 }
 
 /// That of the volume at this path, or one that no other has.

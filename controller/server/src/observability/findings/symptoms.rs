@@ -119,6 +119,11 @@ fn wrong_address(case: &Case<'_>, port: u16, addresses: &BTreeSet<SocketAddr>) -
 
 fn page(case: &Case<'_>, path: &str, status: u16) -> Finding {
     let fix = match status {
+        200 => {
+            let fix = "Open that page, which says what the app lacks. If that is a database, create one with `pontoon \
+                       db create`, and give the app's settings the values from `pontoon db url`";
+            return finding(Code::PageFails, "200", format!("its first page, {path}, shows a fatal error"), fix.into());
+        }
         400 => "Add the app's host name to those that it allows; it gets that name as $PONTOON_DOMAIN. Only requests \
                 for its own domains reach it, so Django's settings can end with `ALLOWED_HOSTS = ['*']`"
             .to_owned(),

@@ -118,3 +118,12 @@ fn links_with_http_are_right_for_an_app_without_https() {
     scene.observed.symptoms.insert(Symptom::InsecureUrl { url: "http://shop/a.js".into() });
     assert_eq!(scene.ids(), "");
 }
+
+#[test]
+fn one_command_keeps_all_places_and_copies_scripts() {
+    let mut scene = Scene::new();
+    scene.observed.written = vec![sqlite("/app/config.php"), Written { is_loose: false, ..sqlite("/app/usr") }];
+    let expected = "=/app/usr volume.data=/data start='cp /data/config.php /app/config.php && serve'";
+    let fixes = Vec::from_iter(scene.findings().into_iter().map(|finding| finding.fix));
+    assert!(fixes[0].contains(expected) && fixes[0] == fixes[1], "{fixes:?}");
+}
