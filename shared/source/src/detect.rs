@@ -299,13 +299,15 @@ fn processes(
     (rules, language_from): (&Rules, &Evidence),
     mut commands: procfile::Commands,
 ) -> Result<Processes, SourceError> {
+    // The app's name chooses among several programs.
+    let named = Manifest { name: manifest.name.clone().or(history.app.clone()), ..manifest.clone() };
     let from = if manifest.processes.is_empty() { "Procfile".into() } else { Evidence::Setting("[processes]") };
     commands.extend(manifest.processes.clone());
     let (mut because, mut is_site, mut build) = (vec![from], false, Vec::new());
     let is_image = Runtime::new(rules.language, &[]).is_image();
     // An image has a command of its own, which others may replace.
     if commands.is_empty() || is_image {
-        let web = (rules.web)(files, manifest)
+        let web = (rules.web)(files, &named)
             .map_err(|error| if is_image { error } else { stored::offer_start(error, files, history) })?;
         commands.entry(manifest.build.process.clone().unwrap_or_else(ProcessName::web)).or_insert(web.command);
         (because, is_site, build) = (vec![web.because], web.is_site, web.build);

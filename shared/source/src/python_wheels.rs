@@ -11,7 +11,7 @@ use crate::{Inspection, python_packages};
 
 const PYTHONS: [&str; 5] = ["3.8", "3.9", "3.10", "3.11", "3.12"];
 /// For each of `PYTHONS`, a package's first version with a Linux wheel for the Python after it.
-const FIRST_WHEELS: [(&str, [&str; 5]); 18] = [
+const FIRST_WHEELS: [(&str, [&str; 5]); 19] = [
     ("aiohttp", ["3.7.0", "3.8.0", "3.8.2", "3.9.0", "3.10.5"]),
     ("asyncpg", ["0.22.0", "0.24.0", "0.27.0", "0.29.0", "0.30.0"]),
     ("cffi", ["1.14.3", "1.15.0", "1.15.1", "1.16.0", "1.17.0"]),
@@ -23,6 +23,8 @@ const FIRST_WHEELS: [(&str, [&str; 5]); 18] = [
     ("multidict", ["5.0.0", "5.2.0", "6.0.3", "6.0.5", "6.1.0"]),
     ("numpy", ["1.19.3", "1.21.2", "1.23.2", "1.26.0", "2.1.0"]),
     ("pandas", ["1.1.3", "1.3.3", "1.5.0", "2.1.1", "2.2.3"]),
+    // It has no wheels and no version 1. Its setup needs `imp`, which 3.12 lacks.
+    ("pathtools", ["0", "0", "0", "1", "1"]),
     ("pillow", ["8.0.0", "8.3.2", "9.2.0", "10.0.0", "10.4.0"]),
     ("psycopg-binary", ["3.0", "3.0", "3.1.4", "3.1.12", "3.2.2"]),
     ("psycopg2-binary", ["2.8.6", "2.9.1", "2.9.5", "2.9.9", "2.9.10"]),

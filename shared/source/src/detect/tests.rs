@@ -554,3 +554,11 @@ fn older_layouts_are_planned_or_named() {
         assert!(found.contains(expected), "{files:?}: {found}");
     }
 }
+
+#[test]
+fn the_name_of_an_app_chooses_its_program_without_a_manifest() {
+    let main = "package main\nfunc main() {}";
+    let files = Inspection::from_files(&[("go.mod", "module a"), ("cmd/pad/a.go", main), ("cmd/migrate/a.go", main)]);
+    let detected = detect(&files, &History { app: "pad".parse().ok(), ..History::default() }).unwrap();
+    assert_eq!(detected.processes[&ProcessName::web()].command, "bin/pad");
+}
