@@ -3,8 +3,8 @@
 //! [`Cluster`] starts three controllers, two agents and two balancers. [`Controllers`] starts only controllers, with
 //! links that can be cut ([`proxy`]) and disks that can be filled ([`disk`]). [`until()`] waits for a condition and
 //! reports why it is not true yet; [`load`] sends requests continuously and counts failures; [`writer`] writes
-//! continuously and remembers what was acknowledged. [`lab`] has three sites, with machines that can lose power and network, and
-//! [`torture`] runs all workloads and faults on it.
+//! continuously and remembers what was acknowledged. [`lab`] has three sites, with machines that can lose power and network.
+//! [`world`] puts apps, clients and checks on it, for scenarios and for the random faults of [`torture`].
 
 pub mod api;
 pub mod app;
@@ -28,6 +28,7 @@ pub mod s3;
 pub mod skip;
 pub mod torture;
 pub mod until;
+pub mod world;
 pub mod writer;
 
 pub use cluster::{Cluster, Options};

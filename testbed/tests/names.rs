@@ -5,14 +5,13 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use pontoon_api::traffic::dns::BaseDomain;
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::lab::{Home, Internet, Lab, Options, Resolver, Role, Site, images};
 use pontoon_testbed::{skip, until};
 
 use crate::drill::drill;
 
-const BASE: &str = "apps.example.org";
+const BASE: &str = Internet::BASE;
 const APP: &str = "echo.apps.example.org";
 const ALIAS: &str = "www.example.org";
 const RESOLVERS: [Resolver; 2] = [Resolver::Unbound, Resolver::Bind];
@@ -53,28 +52,13 @@ fn delegate(lab: &Lab, internet: &Internet) -> Result<()> {
         lab.machines.write(site, "/etc/resolver.py", &script)?;
         lab.machines.start_program(site, "resolver", "python3 /etc/resolver.py")?;
     }
-    let (directory, authority) = internet.acme();
-    let authority = authority.to_str().context("UTF-8")?;
-    lab.ok(&[
-        "acme",
-        "set",
-        "--email",
-        "you@example.org",
-        "--agree-tos",
-        "--directory",
-        &directory,
-        "--ca-file",
-        authority,
-    ])?;
-    lab.ok(&["domain", "base", BASE, "--name-servers", "on"])?;
+    internet.turn_name_servers_on(lab)?;
     until_said(lab, &["domain", "base"], "b answers no queries: another program has port 53")?;
     until_said(lab, &["status"], "the parent zone has no NS records")?;
     lab.machines.stop_program(Site::B, "resolver")?;
 
-    let base: BaseDomain = serde_json::from_str(&lab.run(&["domain", "base", "-o", "json"])?.stdout)?;
-    ensure!(base.records.len() == 4, "the home is no name server: {base:?}");
-    base.records.iter().try_for_each(|one| internet.add_record(&one.name, &one.kind.to_string(), &one.value))?;
-    until_said(lab, &["domain", "base"], "is delegated to the balancers")?;
+    // The home is no name server.
+    internet.delegate(lab, 2)?;
     until("HTTPS", 2 * PATIENCE, || RESOLVERS.into_iter().try_for_each(|resolver| internet.visit(resolver, APP)))
 }
 
@@ -111,13 +95,13 @@ fn visitors_find_the_app_after_a_site_is_lost_with_and_without_a_quorum() -> Res
                 Site::THREE.into_iter().try_for_each(|site| lab.stop_role(site, Role::Controller))?;
             }
             let lost = Instant::now();
-            internet.power_off(site)?;
+            internet.power_off(&lab.machines, site)?;
             until("visitors to find the other site", FOUND_WITHIN, || all(APP).and_then(|()| all(ALIAS)))?;
             eprintln!(
                 "{:.0?} after the loss of {site}, all answers lead to the app; quorum: {has_quorum}",
                 lost.elapsed()
             );
-            internet.power_on(site)?;
+            internet.power_on(&lab.machines, site)?;
         }
         Ok(())
     })

@@ -115,7 +115,10 @@ fn upgrade_from(version: Version) -> Result<()> {
         installed: Some(Installed::everywhere(client.clone())),
         ..Options::default()
     })?;
-    let world = World { database: Database { ledger: Ledger::default(), lab }, journal: Writers::new(JOURNAL_PACE) };
+    let world = World {
+        database: Database { ledger: Ledger::default(), lab: lab.into() },
+        journal: Writers::new(JOURNAL_PACE),
+    };
     let tested = world.fill(version, &client).and_then(|()| world.upgrade(version));
     tested.inspect_err(|_| world.database.lab.print_logs())
 }

@@ -7,7 +7,11 @@ use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::lab::{Journal, Options, Role, Site};
-use pontoon_testbed::{skip, until};
+use pontoon_testbed::world::{Scenario, World};
+use pontoon_testbed::{scenarios, skip, until};
+
+pub const WITH_A_HOME: &[Scenario] =
+    scenarios![a_short_cut_loses_no_write, protect_makes_the_failover_automatic_and_waits_until_it_is];
 
 /// Longer than a lease.
 const OUTAGE: Duration = Duration::from_secs(30);
@@ -54,15 +58,13 @@ fn the_app_leaves_a_site_that_is_killed_or_cut_off_and_never_runs_twice() -> Res
     })
 }
 
-#[test]
-fn a_short_cut_loses_no_write() -> Result<()> {
-    in_lab(Options::default(), |journal| {
-        let lab = &journal.lab;
-        lab.move_leader(journal.sites()?.1)?;
-        let (lost, status) = (journal.fail_over_by_short_cut()?, lab.run(&["status"])?.stdout);
-        ensure!(lost.is_zero() && !status.contains("lacks what it wrote"), "lost the writes of {lost:?}: {status}");
-        Ok(())
-    })
+fn a_short_cut_loses_no_write(world: &World) -> Result<()> {
+    let journal = &world.journal;
+    let lab = &journal.lab;
+    lab.move_leader(journal.sites()?.1)?;
+    let (lost, status) = (journal.fail_over_by_short_cut()?, lab.run(&["status"])?.stdout);
+    ensure!(lost.is_zero() && !status.contains("lacks what it wrote"), "lost the writes of {lost:?}: {status}");
+    Ok(())
 }
 
 #[test]
@@ -141,14 +143,12 @@ fn full_disks_and_a_blackout_leave_a_usable_replica() -> Result<()> {
     })
 }
 
-#[test]
-fn protect_makes_the_failover_automatic_and_waits_until_it_is() -> Result<()> {
-    in_lab(Options::default(), |journal| {
-        let lab = &journal.lab;
-        lab.ok(&["volume", "replicas", "2", "--failover", "manual", "--app", Journal::NAME])?;
-        let protected = lab.run(&["protect", Journal::NAME, "--yes"])?;
-        ensure!(protected.stderr.contains("gets automatic failover to its replica"), "{protected:?}");
-        ensure!(protected.stdout.contains("journal fails over to"), "{protected:?}");
-        Ok(())
-    })
+fn protect_makes_the_failover_automatic_and_waits_until_it_is(world: &World) -> Result<()> {
+    let journal = &world.journal;
+    let lab = &journal.lab;
+    lab.ok(&["volume", "replicas", "2", "--failover", "manual", "--app", Journal::NAME])?;
+    let protected = lab.run(&["protect", Journal::NAME, "--yes"])?;
+    ensure!(protected.stderr.contains("gets automatic failover to its replica"), "{protected:?}");
+    ensure!(protected.stdout.contains("journal fails over to"), "{protected:?}");
+    Ok(())
 }

@@ -8,7 +8,16 @@ use pontoon_testbed::lab::Leader::{Elsewhere, InThatSite};
 use pontoon_testbed::lab::Target::{Primary, Standby};
 use pontoon_testbed::lab::ledger::{Job, Url};
 use pontoon_testbed::lab::{Database, Fault, Options, Outcome, Role, Site};
-use pontoon_testbed::{skip, until};
+use pontoon_testbed::world::{Scenario, World};
+use pontoon_testbed::{scenarios, skip, until};
+
+pub const IN_THREE_SITES: &[Scenario] = scenarios![
+    no_commit_is_lost_in_a_site_loss_a_cut_and_a_switchover,
+    a_primary_that_crashes_without_controllers_starts_again,
+    a_leader_that_can_dial_but_not_be_dialled_does_not_stop_the_database,
+    apps_open_connections_while_all_agents_and_controllers_are_stopped,
+    a_rotation_keeps_replication_and_fails_if_the_roles_cannot_be_updated
+];
 
 /// Well below a failover, and loose enough for a busy machine. `benches` measures the real pauses.
 const SHORT_PAUSE: Duration = Duration::from_secs(7);
@@ -51,12 +60,10 @@ fn keep_serving(database: &Database, faults: &[Fault]) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn no_commit_is_lost_in_a_site_loss_a_cut_and_a_switchover() -> Result<()> {
-    replicated(|database| {
-        fail_over(database, &[Fault::PowerOff(Primary, InThatSite), Fault::CutOff(Primary, Elsewhere)])?;
-        switch_over(database, Fault::Restart)
-    })
+fn no_commit_is_lost_in_a_site_loss_a_cut_and_a_switchover(world: &World) -> Result<()> {
+    let database = &world.database;
+    fail_over(database, &[Fault::PowerOff(Primary, InThatSite), Fault::CutOff(Primary, Elsewhere)])?;
+    switch_over(database, Fault::Restart)
 }
 
 #[test]
@@ -92,18 +99,16 @@ fn the_database_serves_without_controllers() -> Result<()> {
     })
 }
 
-#[test]
-fn a_primary_that_crashes_without_controllers_starts_again() -> Result<()> {
-    replicated(|database| {
-        let outcome = survive(database, &[Fault::KillServerWithoutControllers])?[0];
-        ensure!(!outcome.has_new_primary, "{outcome:?}");
-        fail_over(database, &[Fault::KillServer(Primary)])
-    })
+fn a_primary_that_crashes_without_controllers_starts_again(world: &World) -> Result<()> {
+    let database = &world.database;
+    let outcome = survive(database, &[Fault::KillServerWithoutControllers])?[0];
+    ensure!(!outcome.has_new_primary, "{outcome:?}");
+    fail_over(database, &[Fault::KillServer(Primary)])
 }
 
-#[test]
-fn a_leader_that_can_dial_but_not_be_dialled_does_not_stop_the_database() -> Result<()> {
-    replicated(|database| survive(database, &[Fault::DropConnectionsToPrimary(InThatSite)]).map(drop))
+fn a_leader_that_can_dial_but_not_be_dialled_does_not_stop_the_database(world: &World) -> Result<()> {
+    let database = &world.database;
+    survive(database, &[Fault::DropConnectionsToPrimary(InThatSite)]).map(drop)
 }
 
 #[test]
@@ -142,18 +147,16 @@ fn connections_outlive_the_restart_of_agents_and_still_follow_the_next_one() -> 
     })
 }
 
-#[test]
-fn apps_open_connections_while_all_agents_and_controllers_are_stopped() -> Result<()> {
-    replicated(|database| {
-        let (lab, roles) = (&database.lab, [Role::Controller, Role::Agent]);
-        let all = || roles.into_iter().flat_map(|role| Site::THREE.map(|site| (site, role)));
-        database.until_healthy()?;
-        all().try_for_each(|(site, role)| lab.stop_role_gently(site, role))?;
-        database.until_served(&Site::THREE)?;
-        all().try_for_each(|(site, role)| lab.start_role(site, role))?;
-        database.until_healthy()?;
-        database.check()
-    })
+fn apps_open_connections_while_all_agents_and_controllers_are_stopped(world: &World) -> Result<()> {
+    let database = &world.database;
+    let (lab, roles) = (&database.lab, [Role::Controller, Role::Agent]);
+    let all = || roles.into_iter().flat_map(|role| Site::THREE.map(|site| (site, role)));
+    database.until_healthy()?;
+    all().try_for_each(|(site, role)| lab.stop_role_gently(site, role))?;
+    database.until_served(&Site::THREE)?;
+    all().try_for_each(|(site, role)| lab.start_role(site, role))?;
+    database.until_healthy()?;
+    database.check()
 }
 
 #[test]
@@ -218,20 +221,18 @@ fn a_memory_change_and_a_drain_are_switchovers() -> Result<()> {
     })
 }
 
-#[test]
-fn a_rotation_keeps_replication_and_fails_if_the_roles_cannot_be_updated() -> Result<()> {
-    replicated(|database| {
-        let (lab, rotate) = (&database.lab, ["service", "rotate-password", Database::NAME]);
-        let sql = |statement| lab.ok(&["service", "connect", Database::NAME, "--", "-d", "postgres", "-c", statement]);
-        // Only the script for the roles uses this function.
-        sql("ALTER FUNCTION to_regrole(text) RENAME TO hidden")?;
-        let said = lab.run(&rotate)?.failed(1)?;
-        ensure!(said.contains("cannot update its roles") && said.contains("old password may still work"), "{said}");
-        sql("ALTER FUNCTION hidden(text) RENAME TO to_regrole")?;
-        lab.ok(&rotate)?;
-        database.until_healthy()?;
-        database.check()
-    })
+fn a_rotation_keeps_replication_and_fails_if_the_roles_cannot_be_updated(world: &World) -> Result<()> {
+    let database = &world.database;
+    let (lab, rotate) = (&database.lab, ["service", "rotate-password", Database::NAME]);
+    let sql = |statement| lab.ok(&["service", "connect", Database::NAME, "--", "-d", "postgres", "-c", statement]);
+    // Only the script for the roles uses this function.
+    sql("ALTER FUNCTION to_regrole(text) RENAME TO hidden")?;
+    let said = lab.run(&rotate)?.failed(1)?;
+    ensure!(said.contains("cannot update its roles") && said.contains("old password may still work"), "{said}");
+    sql("ALTER FUNCTION hidden(text) RENAME TO to_regrole")?;
+    lab.ok(&rotate)?;
+    database.until_healthy()?;
+    database.check()
 }
 
 /// Within half a minute, the kernel has not written by itself what the scripts have changed in the configuration.

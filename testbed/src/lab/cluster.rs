@@ -290,11 +290,11 @@ impl Lab {
         self.machines.on(site, &script).map(drop)
     }
 
-    /// Kills an app's containers on a machine, and deletes all volumes there before the agent can react.
+    /// Kills an app's containers on a machine, and deletes its volumes there before the agent can react.
     pub fn wipe_volumes(&self, site: Site, app: &str) -> Result<()> {
         self.signal(site, Role::Agent, Signal::SIGSTOP)?;
         self.kill_servos(site, app)?;
-        self.delete_volumes(site)?;
+        self.machines.on(site, &format!("rm -r {AGENT_DATA}/data/volumes/{app}"))?;
         self.signal(site, Role::Agent, Signal::SIGCONT)
     }
 
@@ -315,9 +315,13 @@ impl Lab {
 
     /// A client for frequent calls, which starts no process.
     pub fn api(&self) -> Result<Api> {
+        self.api_with(&self.token)
+    }
+
+    pub fn api_with(&self, token: &str) -> Result<Api> {
         let address = |site: &Site| (*site, (self.machines.network().address(*site), REST_PORT).into());
         let authority = fs::read_to_string(self.folder.path().join("ca.pem"))?;
-        Api::new(self.controllers.iter().map(address).collect(), &authority, &self.token)
+        Api::new(self.controllers.iter().map(address).collect(), &authority, token)
     }
 
     /// Where a test reaches a servo. In a home, that is not the address that the cluster knows.

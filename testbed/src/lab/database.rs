@@ -1,8 +1,12 @@
 //! A PostgreSQL service in the lab, with the ledger's clients writing to it.
 
+use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::apps::servos::Servo;
+use pontoon_api::states::ServoState;
 use serde::Deserialize;
 
 use super::cluster::print_log;
@@ -59,7 +63,7 @@ impl Replication {
 /// The service and its clients.
 pub struct Database {
     pub ledger: Ledger,
-    pub lab: Lab,
+    pub lab: Arc<Lab>,
 }
 
 impl Database {
@@ -72,14 +76,15 @@ impl Database {
         let begun = Instant::now();
         let sources =
             [&options.sources[..], &[images::in_repository("images/services/postgres"), ledger::app()]].concat();
-        let database = Self { ledger: Ledger::default(), lab: Lab::start(&Options { sources, ..options })? };
+        let database = Self { ledger: Ledger::default(), lab: Lab::start(&Options { sources, ..options })?.into() };
         eprintln!("the cluster is up after {:.0?}", begun.elapsed());
-        let created = database.create(replicas);
+        let created = database.create(replicas, &ledger::app());
         let created = created.inspect(|()| eprintln!("all clients are served after {:.0?}", begun.elapsed()));
         created.and_then(|()| test(&database)).inspect_err(|_| database.print_logs())
     }
 
-    fn create(&self, replicas: u8) -> Result<()> {
+    /// `app` is the folder of the ledger.
+    pub(crate) fn create(&self, replicas: u8, app: &Path) -> Result<()> {
         self.lab.ok(&["app", "create", "ledger"])?;
         let create = ["service", "create", "postgres", Self::NAME, "--attach", "ledger"];
         let mut jobs = vec![Job::Write, Job::ConnectAndWrite, Job::ReadPrimary];
@@ -99,19 +104,20 @@ impl Database {
             ])?;
             jobs.push(Job::ReadStandby);
         }
-        self.lab.ok(&["deploy", &ledger::app().to_string_lossy()])?;
+        self.lab.ok(&["deploy", &app.to_string_lossy()])?;
         self.find_apps()?;
         self.ledger.create_table()?;
-        self.ledger.start_clients(&jobs);
+        let sites = self.lab.machines.sites();
+        self.ledger.start_clients_in(&Site::THREE[..sites.len().min(3)], &jobs);
         self.until_served(&Site::THREE)
     }
 
     /// Tells the clients where the app's servos are now.
     pub fn find_apps(&self) -> Result<()> {
-        let servos = self.lab.json(&["ps", "--app", "ledger"])?;
-        for servo in servos.as_array().into_iter().flatten().filter(|servo| servo["state"] == "ready") {
-            let address = servo["address"].as_str().context("a ready servo has no address")?.parse()?;
-            self.ledger.set_app(Site::deserialize(&servo["host"])?, address);
+        let servos: Vec<Servo> = serde_json::from_value(self.lab.json(&["ps", "--app", "ledger"])?)?;
+        for servo in servos.iter().filter(|servo| servo.state == ServoState::Ready) {
+            let (site, address) = self.lab.address_of(servo)?;
+            self.ledger.set_app(site, address);
         }
         Ok(())
     }

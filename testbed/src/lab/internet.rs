@@ -1,19 +1,20 @@
-//! The DNS and a certificate authority, on the router: NSD for the root and `example.org`, Unbound and BIND as resolvers, and pebble.
+//! The rest of the internet, on the router: NSD for the root and `example.org`, Unbound and BIND as resolvers, pebble
+//! as a certificate authority, and an image registry.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
+use pontoon_api::traffic::dns::BaseDomain;
 use tempfile::TempDir;
 
-use super::{Machines, Site, images};
+use super::{Lab, Machines, Site, images};
 use crate::cluster::PATIENCE;
 use crate::docker::docker;
 use crate::{pebble, until};
 
-const PACKAGES: &str = "bind9 bind9-dnsutils curl nsd pebble unbound zonemaster-cli";
+const PACKAGES: &str = "bind9 bind9-dnsutils curl docker-registry nsd pebble unbound zonemaster-cli";
 
 /// The last byte of its address.
 #[derive(Debug, Clone, Copy)]
@@ -23,16 +24,17 @@ pub enum Resolver {
     Bind = 3,
 }
 
-pub struct Internet<'a> {
-    machines: &'a Machines,
+pub struct Internet {
     container: String,
     /// The first three bytes of its addresses.
     prefix: String,
     folder: TempDir,
 }
 
-impl<'a> Internet<'a> {
-    pub fn start(machines: &'a Machines) -> Result<Self> {
+impl Internet {
+    pub const BASE: &str = "apps.example.org";
+
+    pub fn start(machines: &Machines) -> Result<Self> {
         let install = format!("apt-get update && apt-get install --yes --no-install-recommends {PACKAGES}");
         let dockerfile = format!("FROM {}\nRUN export DEBIAN_FRONTEND=noninteractive; {install}\n", images::machine()?);
         let (image, network, folder) =
@@ -55,7 +57,7 @@ impl<'a> Internet<'a> {
         let mut args = vec!["run", "--detach", "--init", "--cap-add=NET_ADMIN", "--workdir=/dns"];
         args.extend(options.iter().map(String::as_str).chain([image.as_str(), "sh", "/lab/internet.sh", &prefix]));
         args.extend(routers.iter().map(String::as_str));
-        let internet = Self { machines, container: docker(&args)?.trim().to_owned(), prefix, folder };
+        let internet = Self { container: docker(&args)?.trim().to_owned(), prefix, folder };
         until("the resolvers and pebble", PATIENCE, || {
             internet.run(&format!("curl -sSk https://{}.4:15000/roots/0 >root.pem", internet.prefix))?;
             [Resolver::Unbound, Resolver::Bind]
@@ -70,9 +72,32 @@ impl<'a> Internet<'a> {
         docker(&["exec", &self.container, "timeout", "180", "sh", "-ec", script])
     }
 
-    /// For `pontoon acme set`: the directory, and the file of its authority.
-    pub fn acme(&self) -> (String, PathBuf) {
-        (format!("https://{}.4:14000/dir", self.prefix), self.folder.path().join("ca.pem"))
+    /// Machines use it without TLS.
+    pub fn registry(&self) -> String {
+        format!("{}.4:5000", self.prefix)
+    }
+
+    /// Makes the balancers the name servers of [`Self::BASE`], as the manual says.
+    pub fn turn_name_servers_on(&self, lab: &Lab) -> Result<()> {
+        let directory = format!("--directory=https://{}.4:14000/dir", self.prefix);
+        let authority = format!("--ca-file={}", self.folder.path().join("ca.pem").display());
+        lab.ok(&["acme", "set", "--email=you@example.org", "--agree-tos", &directory, &authority])?;
+        lab.ok(&["domain", "base", Self::BASE, "--name-servers=on"]).map(drop)
+    }
+
+    /// Creates the records that the cluster asks for, which must be those of this many name servers.
+    pub fn delegate(&self, lab: &Lab, servers: usize) -> Result<()> {
+        let records = until("the records of all name servers", PATIENCE, || {
+            let base: BaseDomain = serde_json::from_str(&lab.run(&["domain", "base", "-o", "json"])?.stdout)?;
+            ensure!(base.records.len() == 2 * servers, "{base:?}");
+            Ok(base.records)
+        })?;
+        records.iter().try_for_each(|one| self.add_record(&one.name, &one.kind.to_string(), &one.value))?;
+        until("the delegation", PATIENCE, || {
+            let said = lab.run(&["domain", "base"])?.stdout;
+            ensure!(said.contains("is delegated to the balancers"), "{said}");
+            Ok(())
+        })
     }
 
     /// Adds a record to `example.org`, as a DNS provider would.
@@ -94,24 +119,22 @@ impl<'a> Internet<'a> {
 
     /// Fails unless each address that the resolver gives serves `name`, with a valid certificate.
     pub fn visit(&self, resolver: Resolver, name: &str) -> Result<()> {
-        self.resolve(resolver, name)?.into_iter().try_for_each(|ip| {
-            self.run(&format!("curl -sSf -m 2 --cacert root.pem --resolve {name}:443:{ip} -d x https://{name}/"))
-                .map(drop)
-        })
+        let get = |ip| format!("curl -sSf -m 2 --cacert root.pem --resolve {name}:443:{ip} -d x https://{name}/;");
+        self.run(&String::from_iter(self.resolve(resolver, name)?.into_iter().map(get))).map(drop)
     }
 
     /// Packets for the site vanish without an error, as they do on the internet.
-    pub fn power_off(&self, site: Site) -> Result<()> {
-        let ip = self.machines.network().address(site);
-        self.machines.power_off(&[site])?;
+    pub fn power_off(&self, machines: &Machines, site: Site) -> Result<()> {
+        let ip = machines.network().address(site);
+        machines.power_off(&[site])?;
         self.run(&format!(
             "ip neighbour replace {ip} lladdr 02:00:00:00:00:01 $(ip route get {ip} | grep -o 'dev [^ ]*')"
         ))
         .map(drop)
     }
 
-    pub fn power_on(&self, site: Site) -> Result<()> {
-        self.run(&format!("ip neighbour flush to {} nud permanent", self.machines.network().address(site)))?;
-        self.machines.power_on(&[site])
+    pub fn power_on(&self, machines: &Machines, site: Site) -> Result<()> {
+        self.run(&format!("ip neighbour flush to {} nud permanent", machines.network().address(site)))?;
+        machines.power_on(&[site])
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Result;
 use nix::sys::signal::Signal;
 
-use super::{World, check};
 use crate::lab::{Database, Role, Site};
+use crate::world::{World, check};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {

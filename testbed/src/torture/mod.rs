@@ -1,66 +1,24 @@
 //! The fault test of the whole product (`make torture`).
 //!
 //! A seed makes a [`Schedule`] of faults. They hit a [`World`]: a lab with apps, their clients and an operator, all at work at once.
-//! Every few rounds the faults pause, the cluster must become healthy by itself, and each [`Check`] goes through the history.
+//! Every few rounds the faults pause, the cluster must become healthy by itself, and each check goes through the history.
 
-mod backups;
-mod check;
 mod fault;
-mod labels;
-mod observer;
-mod operator;
-mod plant;
 mod schedule;
-mod timeline;
-mod visitors;
-mod world;
 
-use std::fmt;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use pontoon_kit::clock::unix_millis;
 
-pub use check::Check;
-use operator::Operator;
+use crate::world::{Failure, Settings, World, check};
 use schedule::Round;
 pub use schedule::Schedule;
-use timeline::Timeline;
-pub use world::World;
 
 /// Between two rounds without a check.
 const BREATHER: Duration = Duration::from_secs(4);
-
-#[derive(Debug, Clone)]
-pub struct Settings {
-    pub five_sites: bool,
-    /// Of the database: 3, or 2 if no two sites fail together.
-    pub replicas: u8,
-    /// A binary that the agent and the balancer of one site run until the operator upgrades them.
-    pub released: Option<PathBuf>,
-    /// Gets the timeline, and all logs after a failure.
-    pub folder: PathBuf,
-}
-
-/// Why a run has not reached its end.
-#[derive(Debug)]
-pub enum Failure {
-    /// The lab could not be set up, or could not begin or end a fault. This says nothing about Pontoon.
-    Lab(anyhow::Error),
-    Product(Check, anyhow::Error),
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Lab(error) => write!(f, "A FAULT OF THE LAB: {error:#}"),
-            Self::Product(check, error) => write!(f, "A FAULT OF PONTOON, found by the check that {check}: {error:#}"),
-        }
-    }
-}
 
 /// What a run has done.
 #[derive(Debug, Clone, Copy, Default)]
@@ -75,27 +33,27 @@ pub struct Summary {
 pub fn run(settings: &Settings, schedule: &Schedule) -> anyhow::Result<Summary> {
     let ran = World::run(settings, |world| {
         world.timeline.note(format_args!("seed {}: {} faults", schedule.seed, schedule.faults()));
-        let (mut summary, mut operator) = (Summary::default(), Operator::new(schedule.seed));
+        let mut summary = Summary::default();
         let mut calm_since = 0;
         // A released agent keeps no serials.
         let mut older_disk = if settings.released.is_none() { schedule.older_disk.as_ref() } else { None };
         for rounds in schedule.rounds.chunks(Schedule::ROUNDS_PER_CHECK) {
             let is_calm = AtomicBool::new(false);
             thread::scope(|scope| {
-                let working = scope.spawn(|| operator.work(world, schedule.commands_per_check, &is_calm));
+                let working = scope.spawn(|| world.operator().work(world, schedule.commands_per_check, &is_calm));
                 let ran = rounds.iter().try_for_each(|round| run_round(world, round, &mut summary));
                 is_calm.store(true, Ordering::Relaxed);
                 working.join().expect("no panic");
                 ran.map_err(Failure::Lab)
             })?;
             if let Some(round) = older_disk.take() {
-                check::after_faults(world, &mut operator)?;
+                check::after_faults(world)?;
                 run_round(world, round, &mut summary).map_err(Failure::Lab)?;
             }
             calm_since = unix_millis();
-            check::after_faults(world, &mut operator)?;
+            check::after_faults(world)?;
         }
-        check::at_the_end(world, &mut operator, calm_since)?;
+        check::at_the_end(world, calm_since)?;
         world.timeline.note(format_args!(
             "seed {} has reached its end: {summary:?}; {}",
             schedule.seed,
@@ -133,24 +91,4 @@ fn run_round(world: &World, round: &Round, summary: &mut Summary) -> anyhow::Res
     }
     sleep(BREATHER);
     Ok(())
-}
-
-/// Plants a fault for each check in turn, and fails unless that check finds it.
-pub fn run_planted(settings: &Settings) -> anyhow::Result<()> {
-    World::run(settings, |world| {
-        let mut operator = Operator::new(0);
-        check::after_faults(world, &mut operator)?;
-        let snapshot = operator::run(world, "volume snapshot --app journal");
-        snapshot.map_err(|error| Failure::Product(Check::Backups, error))?;
-        for check in Check::ALL {
-            check.run(world, &mut operator).map_err(|error| Failure::Product(check, error))?;
-            plant::for_check(check, world, &mut operator).map_err(Failure::Lab)?;
-            let found = check.run(world, &mut operator).err();
-            let found =
-                found.ok_or_else(|| Failure::Lab(anyhow!("the check that {check} has missed its planted fault")))?;
-            world.timeline.note(format_args!("the check that {check} has found: {:.300}", format!("{found:#}")));
-            plant::remove(check, world).map_err(Failure::Lab)?;
-        }
-        Ok(())
-    })
 }

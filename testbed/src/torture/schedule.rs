@@ -7,8 +7,8 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::fault::{Fault, Kind};
-use super::observer::Places;
 use crate::lab::{Role, Site};
+use crate::world::observer::Places;
 
 /// Below the 8 s after which a host is lost; above that; and long enough for the failover of a volume.
 const SHORT: std::ops::Range<u64> = 1..7;

@@ -14,7 +14,7 @@ fn the_tests_that_the_manual_names_exist() {
     grep.current_dir(root).args([
         "-rhoE",
         "--include=*.rs",
-        r"fn \w+\(\)",
+        r"fn \w+\(",
         "agent",
         "balancer",
         "cli",
@@ -23,6 +23,6 @@ fn the_tests_that_the_manual_names_exist() {
         "testbed",
     ]);
     let functions = String::from_utf8(grep.output().unwrap().stdout).unwrap();
-    let missing = Vec::from_iter(names.into_iter().filter(|name| !functions.contains(&format!("fn {name}()"))));
+    let missing = Vec::from_iter(names.into_iter().filter(|name| !functions.contains(&format!("fn {name}("))));
     assert!(missing.is_empty(), "{missing:?}");
 }

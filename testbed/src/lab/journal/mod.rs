@@ -6,12 +6,14 @@ mod writers;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::apps::servos::Servo;
 use pontoon_api::data::volumes::AppData;
+use pontoon_api::states::ServoState;
 use pontoon_kit::clock::unix_millis;
 use serde::Deserialize;
 
@@ -27,10 +29,10 @@ const PACE: Duration = Duration::from_millis(50);
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(150);
 
 pub struct Journal {
-    writers: Writers,
+    pub(crate) writers: Writers,
     /// The first number of each loss that earlier checks have found.
-    lost: Mutex<BTreeSet<u64>>,
-    pub lab: Lab,
+    pub(crate) lost: Mutex<BTreeSet<u64>>,
+    pub lab: Arc<Lab>,
 }
 
 impl Journal {
@@ -41,11 +43,15 @@ impl Journal {
         images::in_repository("testbed/src/lab/journal/app")
     }
 
+    pub(crate) fn new(lab: Arc<Lab>, pace: Duration) -> Self {
+        Self { writers: Writers::new(pace), lost: Mutex::default(), lab }
+    }
+
     /// Starts a lab, and runs `test` once the app has a replica with some numbers. Prints the logs if that fails.
     pub fn run<T>(options: Options, test: impl FnOnce(&Self) -> Result<T>) -> Result<T> {
         let app = Self::source();
         let lab = Lab::start(&Options { sources: vec![app.clone()], ..options })?;
-        let journal = Self { writers: Writers::new(PACE), lost: Mutex::default(), lab };
+        let journal = Self::new(lab.into(), PACE);
         let running = || {
             journal.lab.ok(&["deploy", &app.to_string_lossy()])?;
             journal.until_served()?;
@@ -85,11 +91,9 @@ impl Journal {
     pub fn until_served(&self) -> Result<SocketAddr> {
         let since = Instant::now();
         until("the app to take numbers", 2 * PATIENCE, || {
-            let servos = self.lab.json(&["ps", "--app", Self::NAME])?;
-            let servo = servos.as_array().into_iter().flatten().find(|servo| servo["state"] == "ready");
-            let servo = servo.with_context(|| format!("no servo is ready: {servos}"))?;
-            let (address, site) =
-                (servo["address"].as_str().context("no address")?.parse()?, Site::deserialize(&servo["host"])?);
+            let servos: Vec<Servo> = serde_json::from_value(self.lab.json(&["ps", "--app", Self::NAME])?)?;
+            let servo = servos.iter().find(|servo| servo.state == ServoState::Ready);
+            let (site, address) = self.lab.address_of(servo.with_context(|| format!("none is ready: {servos:?}"))?)?;
             self.writers.add(site, address);
             ensure!(
                 self.written().iter().rev().any(|one| one.sent > since && one.site == site),

@@ -15,4 +15,5 @@ if [ ! -d image ]; then
     cp -a /seed/image .
 fi
 # Below the machine's control group, so that its containers share its processor time and are removed with it.
-exec dockerd --storage-driver overlay2 --cgroup-parent "$(sed -n 's/^[0-9]*:memory://p' /proc/self/cgroup)/inner"
+exec dockerd --storage-driver overlay2 --insecure-registry 10.0.0.0/8 \
+    --cgroup-parent "$(sed -n 's/^[0-9]*:memory://p' /proc/self/cgroup)/inner"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # usage: internet.sh PREFIX ADDRESS…
 # Runs the name server of the root and of example.org at PREFIX.1, Unbound at PREFIX.2 and each ADDRESS, BIND at PREFIX.3, and pebble
-# at PREFIX.4. The file `records` has more records of example.org.
+# and a registry at PREFIX.4. The file `records` has more records of example.org.
 set -eu
 prefix=$1
 shift
@@ -50,6 +50,10 @@ cat >pebble.json <<END
 {"pebble": {"listenAddress": "$prefix.4:14000", "managementListenAddress": "$prefix.4:15000", "certificate": "cert.pem",
     "privateKey": "key.pem", "httpPort": 80, "tlsPort": 443}}
 END
+cat >registry.yml <<END
+{version: 0.1, storage: {inmemory: {}}, http: {addr: "$prefix.4:5000"}}
+END
+docker-registry serve registry.yml &
 nsd -d -c nsd.conf &
 unbound -d -c /dns/unbound.conf &
 named -4 -g -c /dns/named.conf &

@@ -7,14 +7,13 @@ use anyhow::{Context, Result, ensure};
 use pontoon_api::apps::jobs::Job;
 use pontoon_api::apps::servos::Servo;
 use pontoon_api::data::volumes::AppData;
+use pontoon_api::operations::Operation;
 use pontoon_api::problems::ProblemKind;
 use pontoon_api::states::{RunState, ServoState};
 use pontoon_api::{Status, call};
 use pontoon_kit::clock::unix_millis;
 
-use super::operator::Operator;
-use super::world::WEB;
-use super::{Failure, World, backups, observer};
+use super::{Failure, WEB, World, backups, leftovers, observer, walls};
 use crate::api::parsed;
 use crate::cluster::PATIENCE;
 use crate::lab::journal::{Content, history};
@@ -53,35 +52,59 @@ pub enum Check {
     VolumeLoss,
     OneWriter,
     Health,
+    Notes,
+    Status,
+    Walls,
+    Leftovers,
 }
 
 impl Check {
     /// In an order in which the planted fault of one does not disturb the next.
-    pub(super) const ALL: [Self; 7] =
-        [Self::Health, Self::Effects, Self::ApiWrites, Self::Backups, Self::Commits, Self::VolumeLoss, Self::OneWriter];
+    pub(crate) const ALL: [Self; 11] = [
+        Self::Health,
+        Self::Status,
+        Self::Effects,
+        Self::Notes,
+        Self::Walls,
+        Self::Leftovers,
+        Self::ApiWrites,
+        Self::Backups,
+        Self::Commits,
+        Self::VolumeLoss,
+        Self::OneWriter,
+    ];
 
-    pub(super) fn run(self, world: &World, operator: &mut Operator) -> Result<()> {
+    pub(crate) fn run(self, world: &World) -> Result<()> {
         match self {
-            Self::Effects => operator.check(world),
+            Self::Effects => world.operator().check(world),
+            Self::Notes => world.operator().notes.check(world),
+            Self::Walls => walls::check(world),
+            Self::Leftovers => leftovers::check(world),
+            Self::Status => {
+                let (written, content) = (world.journal.written(), journal_content(world)?);
+                world.observer.check_status(world, &history::losses(&written, &content.rows)?)
+            }
             Self::ApiWrites => {
                 let since = Instant::now();
                 until("a read of the labels", PATIENCE, || world.labels.is_served(since))?;
                 world.labels.check()
             }
             Self::Commits => {
-                let loss = world.ledger.loss()?;
+                let loss = world.database.ledger.loss()?;
                 ensure!(loss.is_empty(), "{loss:?}");
                 Ok(())
             }
             Self::Backups => backups::check(world),
             Self::VolumeLoss => {
-                let (written, content) = (world.journal.written(), journal_content(world)?);
+                let (written, content) = (world.journal.writers.written(), journal_content(world)?);
                 content.check()?;
-                history::losses(&written, &content.rows)?
-                    .into_iter()
-                    .try_for_each(|lost| world.observer.check_loss(lost))
+                let losses = history::losses(&written, &content.rows)?;
+                ensure!(world.has_replicas() || losses.is_empty(), "{:?} is lost without a failover", losses[0][0]);
+                // The next scenario counts only its own.
+                world.journal.lost.lock().unwrap().extend(losses.iter().map(|lost| lost[0].number));
+                losses.into_iter().try_for_each(|lost| world.observer.check_loss(lost))
             }
-            Self::OneWriter => history::check_one_writer(&world.journal.written()),
+            Self::OneWriter => history::check_one_writer(&world.journal.writers.written()),
             Self::Health => until_healthy(world, RECOVERY),
         }
     }
@@ -96,29 +119,34 @@ impl fmt::Display for Check {
             Self::Backups => "every backup restores",
             Self::VolumeLoss => "a volume loses no more than predicted",
             Self::OneWriter => "a volume has one writer",
+            Self::Notes => "single copies lose nothing but what a restore discards",
+            Self::Status => "`status` agrees with what the clients saw",
+            Self::Walls => "the projects are apart",
+            Self::Leftovers => "nothing is left behind",
             Self::Health => "the cluster becomes healthy without help",
         })
     }
 }
 
 /// All but the backups, which take minutes.
-pub(super) fn after_faults(world: &World, operator: &mut Operator) -> Result<(), Failure> {
+pub(crate) fn after_faults(world: &World) -> Result<(), Failure> {
     let begun = Instant::now();
-    operator.undrain(world).map_err(|error| Failure::Product(Check::Health, error))?;
-    for check in [Check::Health, Check::Commits, Check::ApiWrites, Check::OneWriter, Check::VolumeLoss, Check::Effects]
-    {
-        check.run(world, operator).map_err(|error| Failure::Product(check, error))?;
+    world.operator().tidy_up(world).map_err(|error| Failure::Product(Check::Health, error))?;
+    for check in Check::ALL.into_iter().filter(|check| *check != Check::Backups) {
+        check.run(world).map_err(|error| Failure::Product(check, error))?;
     }
     world.timeline.note(format_args!("healthy and checked after {:.0?}", begun.elapsed()));
     Ok(())
 }
 
-pub(super) fn at_the_end(world: &World, operator: &mut Operator, calm_since: u64) -> Result<(), Failure> {
-    Check::Backups.run(world, operator).map_err(|error| Failure::Product(Check::Backups, error))?;
+pub(crate) fn at_the_end(world: &World, calm_since: u64) -> Result<(), Failure> {
+    Check::Backups.run(world).map_err(|error| Failure::Product(Check::Backups, error))?;
     let copies = until("cron jobs and copies to go on", 2 * RECOVERY, || {
         std::thread::sleep(Duration::from_secs(1));
         has_no_problems(world, &[])?;
-        is_replica_updated(world, calm_since)?;
+        if world.has_replicas() {
+            is_replica_updated(world, calm_since)?;
+        }
         let jobs: Vec<Job> = world.api.send(call::list_jobs(&parsed(WEB)))?;
         let mut runs = jobs.iter().flat_map(|job| &job.runs);
         let is_recent = |at: u64| at > calm_since && at < unix_millis();
@@ -138,7 +166,7 @@ fn is_replica_updated(world: &World, since: u64) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn until_replica_updated(world: &World) -> Result<()> {
+pub(crate) fn until_replica_updated(world: &World) -> Result<()> {
     let since = unix_millis();
     until("an update of the replica", 2 * RECOVERY, || {
         std::thread::sleep(Duration::from_secs(1));
@@ -147,23 +175,34 @@ pub(super) fn until_replica_updated(world: &World) -> Result<()> {
 }
 
 /// Waits until `status` has no problem, the database has all its members, and every client is served.
-pub(super) fn until_healthy(world: &World, limit: Duration) -> Result<()> {
+pub(crate) fn until_healthy(world: &World, limit: Duration) -> Result<()> {
     let since = Instant::now();
     until("a healthy cluster", limit, || {
         std::thread::sleep(Duration::from_millis(500));
         let recent = since.max(Instant::now() - Duration::from_secs(5));
-        world.ledger.all_served(&Site::THREE, recent)?;
+        world.database.ledger.all_served(&Site::THREE, recent)?;
         world.visitors.all_served(recent)?;
         world.labels.is_served(recent)?;
-        ensure!(world.journal.last().is_some_and(|last| last.sent > recent), "the journal takes no numbers");
-        let replication = observer::replication(&world.api)?;
-        ensure!(replication.is_healthy(), "{replication:?}");
-        let operations =
-            world.api.send::<Vec<pontoon_api::operations::Operation>>(call::list_operations(&Default::default()))?;
-        let running = operations.iter().find(|operation| operation.ended_at.is_none());
-        ensure!(running.is_none(), "an operation has not ended: {running:?}");
+        ensure!(world.journal.writers.last().is_some_and(|last| last.sent > recent), "the journal takes no numbers");
+        if world.has_replicas() {
+            let replication = observer::replication(&world.api)?;
+            ensure!(replication.is_healthy(), "{replication:?}");
+        }
+        has_no_operation(world)?;
         has_no_problems(world, OF_COPIES)
     })
+}
+
+pub(super) fn has_no_operation(world: &World) -> Result<()> {
+    let operations: Vec<Operation> = world.api.send(call::list_operations(&Default::default()).linearizable())?;
+    let running = operations.iter().find(|operation| operation.ended_at.is_none());
+    ensure!(running.is_none(), "an operation has not ended: {running:?}");
+    Ok(())
+}
+
+/// Whether it explains no outage.
+pub(super) fn is_harmless(kind: ProblemKind) -> bool {
+    EXPECTED.contains(&kind) || OF_COPIES.contains(&kind)
 }
 
 fn has_no_problems(world: &World, except: &[ProblemKind]) -> Result<()> {
@@ -173,7 +212,7 @@ fn has_no_problems(world: &World, except: &[ProblemKind]) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn journal_content(world: &World) -> Result<Content> {
+pub(crate) fn journal_content(world: &World) -> Result<Content> {
     until("the content of the journal", PATIENCE, || {
         let servos: Vec<Servo> = world.api.send(call::list_servos(&parsed(Journal::NAME)).linearizable())?;
         let servo = servos.iter().find(|servo| servo.state == ServoState::Ready).context("no servo is ready")?;

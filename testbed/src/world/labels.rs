@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use pontoon_api::call;
 use serde_json::{Value, json};
 
-use super::world::WEB;
+use super::WEB;
 use crate::api::{from_json, parsed};
 use crate::lab::{Api, Site};
 
@@ -17,7 +17,7 @@ const PACE: Duration = Duration::from_millis(500);
 const KEPT: usize = 40;
 
 #[derive(Default)]
-pub(super) struct LabelWriter(Mutex<History>);
+pub(crate) struct LabelWriter(Mutex<History>);
 
 #[derive(Default)]
 struct History {
@@ -31,7 +31,7 @@ struct History {
 }
 
 impl LabelWriter {
-    pub(super) fn write(&self, api: &Api, sites: &[Site]) -> Duration {
+    pub(crate) fn write(&self, api: &Api, sites: &[Site]) -> Duration {
         let (begun, attempt) = (Instant::now(), self.0.lock().unwrap().attempts);
         let (site, name) = (sites[attempt % sites.len()], format!("w{attempt:06}"));
         self.0.lock().unwrap().attempts += 1;
@@ -56,20 +56,20 @@ impl LabelWriter {
         PACE
     }
 
-    pub(super) fn is_served(&self, since: Instant) -> Result<()> {
+    pub(crate) fn is_served(&self, since: Instant) -> Result<()> {
         ensure!(self.0.lock().unwrap().last_success > Some(since), "no write to the API has succeeded");
         Ok(())
     }
 
-    pub(super) fn acknowledged(&self) -> usize {
+    pub(crate) fn acknowledged(&self) -> usize {
         self.0.lock().unwrap().acknowledged
     }
 
-    pub(super) fn newest(&self) -> Option<String> {
+    pub(crate) fn newest(&self) -> Option<String> {
         self.0.lock().unwrap().expected.last().cloned()
     }
 
-    pub(super) fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         let lost = &self.0.lock().unwrap().lost;
         ensure!(lost.is_empty(), "these labels were acknowledged, and missing later: {lost:?}");
         Ok(())

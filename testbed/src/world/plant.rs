@@ -3,25 +3,44 @@
 use std::fs;
 use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use pontoon_api::call;
 use serde_json::{Value, json};
 
-use super::operator::{Operator, Task, run};
-use super::world::WEB;
-use super::{Check, World};
+use super::observer::NOTICED_WITHIN;
+use super::operator::{Task, run};
+use super::{Check, Failure, Settings, WEB, World, check, notes};
 use crate::api::{from_json, parsed};
 use crate::cluster::PATIENCE;
 use crate::lab::ledger::Url;
 use crate::lab::{Journal, Role, Site};
 use crate::until;
 
-pub(super) fn for_check(check: Check, world: &World, operator: &mut Operator) -> Result<()> {
+/// Plants a fault for each check in turn, and fails unless that check finds it.
+pub fn run_planted(settings: &Settings) -> Result<()> {
+    World::run(settings, |world| {
+        check::after_faults(world)?;
+        let snapshot = run(world, "volume snapshot --app journal");
+        snapshot.map_err(|error| Failure::Product(Check::Backups, error))?;
+        for check in Check::ALL {
+            check.run(world).map_err(|error| Failure::Product(check, error))?;
+            for_check(check, world).map_err(Failure::Lab)?;
+            let found = check.run(world).err();
+            let found =
+                found.ok_or_else(|| Failure::Lab(anyhow!("the check that {check} has missed its planted fault")))?;
+            world.timeline.note(format_args!("the check that {check} has found: {:.300}", format!("{found:#}")));
+            remove(check, world).map_err(Failure::Lab)?;
+        }
+        Ok(())
+    })
+}
+
+fn for_check(check: Check, world: &World) -> Result<()> {
     let (lab, volume) = (&world.lab, world.observer.places().volume);
     let journal = format!("$(docker ps --quiet --filter label=pontoon.app={})", Journal::NAME);
     match check {
         Check::Effects => {
-            operator.take(world, Task::Deploy);
+            world.operate(Task::Deploy)?;
             run(world, &format!("rollback --app {WEB}"))
         }
         Check::ApiWrites => {
@@ -30,8 +49,9 @@ pub(super) fn for_check(check: Check, world: &World, operator: &mut Operator) ->
         }
         Check::Backups => remove_folders_named("data", &world.bucket.folder()),
         Check::Commits => {
-            let first = world.ledger.history().commits.first().context("nothing is committed")?.number;
+            let first = world.database.ledger.history().commits.first().context("nothing is committed")?.number;
             world
+                .database
                 .ledger
                 .session(Site::A, Url::Primary)?
                 .query(&format!("DELETE FROM ledger WHERE number = {first}"))
@@ -54,20 +74,39 @@ pub(super) fn for_check(check: Check, world: &World, operator: &mut Operator) ->
                 format!("--pull never --network host --user 0 --env PORT={port} --tmpfs /data --volume /tmp:/test");
             lab.machines
                 .on(volume, &format!("docker run --detach {options} --entrypoint python3 {image} /test/journal.py"))?;
-            world.journal.add(volume, (lab.machines.network().address(volume), port).into());
+            world.journal.writers.add(volume, (lab.machines.network().address(volume), port).into());
             until("both to take numbers", PATIENCE, || {
-                let written = world.journal.written();
+                let written = world.journal.writers.written();
                 let turns = written.chunk_by(|one, next| one.run == next.run).filter(|turn| turn[0].sent > since);
                 ensure!(turns.count() > 4, "they do not");
                 Ok(())
             })
+        }
+        Check::Notes => lab.ok(&["exec", "--app", notes::APP, "rm /data/key-1"]).map(drop),
+        // No agent knows of a lock.
+        Check::Status => {
+            let lock = format!("LOCK ledger; SELECT 1 FROM pg_sleep({})", NOTICED_WITHIN.as_secs() + 15);
+            world.database.ledger.session(Site::A, Url::Primary)?.query(&lock)?;
+            world.database.ledger.until_commit(PATIENCE)
+        }
+        Check::Walls => {
+            run(world, &format!("project network {} --allow host --allow 10.0.0.0/8", notes::PROJECT))?;
+            let controller = format!("{}:7710", lab.machines.network().address(Site::A));
+            until("the wall to open", PATIENCE, || {
+                ensure!(notes::get(world, &format!("/reach/{controller}"))? == controller);
+                Ok(())
+            })
+        }
+        Check::Leftovers => {
+            let image = format!("$(docker inspect --format '{{{{.Config.Image}}}}' {journal})");
+            lab.machines.on(volume, &format!("docker create --label pontoon.servo=1 {image} true")).map(drop)
         }
         Check::Health => lab.stop_role(Site::B, Role::Balancer),
     }
 }
 
 /// Takes back the one fault that would disturb the other checks.
-pub(super) fn remove(check: Check, world: &World) -> Result<()> {
+fn remove(check: Check, world: &World) -> Result<()> {
     if check == Check::Health { world.lab.start_role(Site::B, Role::Balancer) } else { Ok(()) }
 }
 

@@ -8,9 +8,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::world::{SHOP, WEB};
-use crate::lab::Site;
+use super::{SHOP, WEB};
+use crate::lab::{Internet, Resolver, Site};
 
+const BASE: &str = Internet::BASE;
+/// Each such visit starts several processes.
+const PACE_BY_NAME: Duration = Duration::from_secs(3);
 const PACE: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(5);
 const HEAD: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAECAwQFBgcICQoLDA0ODw==";
@@ -23,7 +26,7 @@ enum Visit {
 }
 
 #[derive(Default)]
-pub(super) struct Visitors(Mutex<History>);
+pub(crate) struct Visitors(Mutex<History>);
 
 #[derive(Default)]
 struct History {
@@ -32,11 +35,12 @@ struct History {
     failures: Vec<(Instant, Site)>,
     /// When each visitor sent its last request, and why that has failed.
     last: BTreeMap<(Site, Visit), (Instant, Option<String>)>,
+    last_by_name: Option<(Instant, Option<String>)>,
 }
 
 impl Visitors {
     /// The visitors of one balancer.
-    pub(super) fn of(&self, site: Site, balancer: Ipv4Addr) -> [Box<dyn FnMut() -> Duration + Send + '_>; 3] {
+    pub(crate) fn of(&self, site: Site, balancer: Ipv4Addr) -> [Box<dyn FnMut() -> Duration + Send + '_>; 3] {
         [Visit::Request, Visit::WebSocket, Visit::Group].map(|visit| {
             let (mut socket, mut number) = (None, 0_u64);
             Box::new(move || {
@@ -62,8 +66,17 @@ impl Visitors {
         })
     }
 
+    /// Asks a resolver, and then each of its addresses over HTTPS.
+    pub(super) fn visit_by_name(&self, internet: &Internet) -> Duration {
+        let (sent, visit) = (Instant::now(), internet.visit(Resolver::Unbound, &format!("{WEB}.{BASE}")));
+        self.0.lock().unwrap().last_by_name = Some((sent, visit.err().map(|error| format!("{error:#}"))));
+        PACE_BY_NAME
+    }
+
     /// Fails unless the last request of each visitor was sent after `since`, and was answered.
-    pub(super) fn all_served(&self, since: Instant) -> Result<()> {
+    pub(crate) fn all_served(&self, since: Instant) -> Result<()> {
+        let by_name = self.0.lock().unwrap().last_by_name.clone();
+        ensure!(matches!(by_name, Some((sent, None)) if sent > since), "the last visit by name: {by_name:?}");
         for ((site, visit), (sent, error)) in &self.0.lock().unwrap().last {
             ensure!(
                 *sent > since && error.is_none(),
@@ -74,11 +87,11 @@ impl Visitors {
         Ok(())
     }
 
-    pub(super) fn answered(&self) -> usize {
+    pub(crate) fn answered(&self) -> usize {
         self.0.lock().unwrap().answered
     }
 
-    pub(super) fn failures_since(&self, since: Instant) -> BTreeMap<Site, usize> {
+    pub(crate) fn failures_since(&self, since: Instant) -> BTreeMap<Site, usize> {
         let mut counts = BTreeMap::new();
         for (_, site) in self.0.lock().unwrap().failures.iter().filter(|(sent, _)| *sent > since) {
             *counts.entry(*site).or_default() += 1;
@@ -88,10 +101,10 @@ impl Visitors {
 }
 
 /// The body of a response with status 200.
-pub(super) fn get(balancer: Ipv4Addr, app: &str, path: &str) -> Result<String> {
+pub(crate) fn get(balancer: Ipv4Addr, app: &str, path: &str) -> Result<String> {
     let mut body = String::new();
     // With HTTP/1.0 the body ends with the connection.
-    open(balancer, &format!("GET {path} HTTP/1.0\r\nHost: {app}.lab.test"), "200")?.read_to_string(&mut body)?;
+    open(balancer, &format!("GET {path} HTTP/1.0\r\nHost: {app}.{BASE}"), "200")?.read_to_string(&mut body)?;
     Ok(body)
 }
 
@@ -112,7 +125,7 @@ fn open(balancer: Ipv4Addr, head: &str, status: &str) -> Result<BufReader<TcpStr
 fn exchange(balancer: Ipv4Addr, kept: &mut Option<BufReader<TcpStream>>, text: &str) -> Result<String> {
     const TEXT_FRAME: u8 = 0x81;
     const MASKED: u8 = 0x80;
-    let connect = || open(balancer, &format!("GET /socket HTTP/1.1\r\nHost: {WEB}.lab.test\r\n{HEAD}"), "101");
+    let connect = || open(balancer, &format!("GET /socket HTTP/1.1\r\nHost: {WEB}.{BASE}\r\n{HEAD}"), "101");
     let mut socket = kept.take().map_or_else(connect, Ok)?;
     let head = [TEXT_FRAME, MASKED | u8::try_from(text.len())?, 0, 0, 0, 0];
     socket.get_mut().write_all(&[&head, text.as_bytes()].concat())?;

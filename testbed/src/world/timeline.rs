@@ -9,19 +9,19 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 use pontoon_kit::clock::unix_millis;
 
-pub(super) struct Timeline {
+pub(crate) struct Timeline {
     file: File,
     begun: Instant,
 }
 
 impl Timeline {
-    pub(super) fn create(path: &Path) -> Result<Self> {
+    pub(crate) fn create(path: &Path) -> Result<Self> {
         let file = File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
         Ok(Self { file, begun: Instant::now() })
     }
 
     /// Each line has the time in UTC, as the logs do, and the machine's load, which explains many a timeout.
-    pub(super) fn note(&self, what: Arguments<'_>) {
+    pub(crate) fn note(&self, what: Arguments<'_>) {
         let (now, elapsed) = (unix_millis() / 1000, self.begun.elapsed().as_secs());
         let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
         let load = load.split(['.', ' ']).next().unwrap_or_default();

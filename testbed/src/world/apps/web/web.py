@@ -8,7 +8,7 @@ from pathlib import Path
 
 WEBSOCKET_GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 TEXT_FRAME = 0x81
-ANSWERS = {"/version": Path("version").read_text(), "/url": os.environ["DATABASE_URL"]}
+ANSWERS = {"/version": Path("version").read_text(), "/url": os.environ["DATABASE_URL"], "/week": os.getenv("WEEK", "")}
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -24,6 +24,10 @@ class Handler(BaseHTTPRequestHandler):
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
+
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.do_GET()
 
     def repeat_messages(self, key: str) -> None:
         self.send_response(101)

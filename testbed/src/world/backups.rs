@@ -23,7 +23,7 @@ use crate::until;
 /// A backup is dated by the cluster's clock, and at some moment of its making.
 const DATE_SLACK: Duration = Duration::from_secs(30);
 
-pub(super) fn check(world: &World) -> Result<()> {
+pub(crate) fn check(world: &World) -> Result<()> {
     check_snapshots(world)?;
     check_cluster_backups(world)?;
     check_database(world)
@@ -34,7 +34,7 @@ fn data_of(world: &World, app: &str) -> Result<AppData> {
 }
 
 fn check_snapshots(world: &World) -> Result<()> {
-    let written = world.journal.written();
+    let written = world.journal.writers.written();
     let rows = super::check::journal_content(world).map(|content: Content| content.rows)?;
     let lost: BTreeSet<u64> = history::losses(&written, &rows)?.concat().iter().map(|one| one.number).collect();
     for snapshot in data_of(world, Journal::NAME)?.snapshots.iter().filter(|snapshot| snapshot.is_intact()) {
@@ -89,10 +89,10 @@ fn check_database(world: &World) -> Result<()> {
 }
 
 /// Fails unless a copy of the database has every commit from before that time.
-pub(super) fn check_copy(world: &World, name: &str, before: Instant) -> Result<()> {
+pub(crate) fn check_copy(world: &World, name: &str, before: Instant) -> Result<()> {
     let rows = world.lab.ok(&["db", "connect", name, "--", "-qAt", "-c", "SELECT number FROM ledger"])?;
     let rows = rows.split_whitespace().map(str::parse).collect::<Result<BTreeSet<u64>, _>>()?;
-    let commits = world.ledger.history().commits;
+    let commits = world.database.ledger.history().commits;
     let missing: Vec<_> =
         commits.iter().filter(|commit| commit.at < before && !rows.contains(&commit.number)).collect();
     ensure!(
@@ -105,7 +105,7 @@ pub(super) fn check_copy(world: &World, name: &str, before: Instant) -> Result<(
 }
 
 /// A copy that has failed was removed by the cluster.
-pub(super) fn remove_copy(world: &World, name: &str) -> Result<()> {
+pub(crate) fn remove_copy(world: &World, name: &str) -> Result<()> {
     until(&format!("the removal of {name}"), PATIENCE, || {
         let services: Vec<Value> = world.api.send(call::list_services().linearizable())?;
         match services.iter().any(|service| service["name"] == name) {

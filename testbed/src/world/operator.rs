@@ -15,31 +15,56 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::world::{RELEASED, WEB};
-use super::{World, backups, visitors};
+use super::notes::{self, Notes};
+use super::updates::{self, GADGET};
+use super::{RELEASED, WEB, World, backups, visitors};
 use crate::api::parsed;
 use crate::cluster::PATIENCE;
 use crate::lab::{Database, Journal, Role, Site};
 use crate::until;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Task {
+pub enum Task {
     Deploy,
+    RollBack,
+    RollBackWithData,
     Scale,
     BackUp,
-    Restore,
+    Fork,
+    RestoreDatabase,
+    RestoreVolume,
+    Trash,
     Rotate,
+    UpdateImage,
+    Renew,
     Drain,
+    Drill,
     Upgrade,
 }
 
-const TASKS: [Task; 7] =
-    [Task::Deploy, Task::Scale, Task::BackUp, Task::Restore, Task::Rotate, Task::Drain, Task::Upgrade];
+const TASKS: [Task; 15] = [
+    Task::Deploy,
+    Task::RollBack,
+    Task::RollBackWithData,
+    Task::Scale,
+    Task::BackUp,
+    Task::Fork,
+    Task::RestoreDatabase,
+    Task::RestoreVolume,
+    Task::Trash,
+    Task::Rotate,
+    Task::UpdateImage,
+    Task::Renew,
+    Task::Drain,
+    Task::Drill,
+    Task::Upgrade,
+];
 
 /// What a command that has succeeded must have done. It is checked when the faults pause.
 #[derive(Debug)]
 enum Effect {
-    Version(usize),
+    /// An app answers with this number at this path.
+    Answer(&'static str, &'static str, usize),
     Servos(usize),
     /// The newest snapshot of an app has a higher number than this.
     Snapshot(&'static str, u32),
@@ -51,7 +76,7 @@ enum Effect {
     Drained(Vec<Servo>),
 }
 
-pub(super) struct Operator {
+pub(crate) struct Operator {
     random: StdRng,
     /// Each comes once before any is repeated.
     tasks: Vec<Task>,
@@ -60,29 +85,37 @@ pub(super) struct Operator {
     /// What is left to tidy up.
     drained: Vec<Site>,
     copies: Vec<String>,
+    pub(super) notes: Notes,
 }
 
 impl Operator {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(!seed);
         let mut tasks = TASKS.to_vec();
         tasks.shuffle(&mut random);
         if seed == 0 {
             tasks.sort_by_key(|task| *task != Task::Deploy);
         }
-        Self { random, tasks, done: 0, effects: Vec::new(), drained: Vec::new(), copies: Vec::new() }
+        Self {
+            random,
+            tasks,
+            done: 0,
+            effects: Vec::new(),
+            drained: Vec::new(),
+            copies: Vec::new(),
+            notes: Notes::default(),
+        }
     }
 
     /// Takes up to this many tasks, but begins none once it `is_calm`. No task comes twice, so that none hides the effect of another.
-    pub(super) fn work(&mut self, world: &World, tasks: usize, is_calm: &AtomicBool) {
+    pub(crate) fn work(&mut self, world: &World, tasks: usize, is_calm: &AtomicBool) {
         for _ in (0..tasks.min(TASKS.len())).take_while(|_| !is_calm.load(Ordering::Relaxed)) {
             sleep(Duration::from_secs(self.random.random_range(0..8)));
             self.take(world, self.tasks[self.done % TASKS.len()]);
         }
     }
 
-    pub(super) fn take(&mut self, world: &World, task: Task) {
-        self.done += 1;
+    fn take(&mut self, world: &World, task: Task) {
         if let Err(error) = self.attempt(world, task) {
             world
                 .timeline
@@ -90,15 +123,34 @@ impl Operator {
         }
     }
 
-    fn attempt(&mut self, world: &World, task: Task) -> Result<()> {
+    pub(super) fn attempt(&mut self, world: &World, task: Task) -> Result<()> {
+        self.done += 1;
         let (api, sites, db) = (&world.api, world.lab.machines.sites(), Database::NAME);
         let (site, count) = (sites[self.random.random_range(0..sites.len())], self.random.random_range(2..5));
         match task {
-            Task::Deploy => {
-                fs::write(world.path("web/version"), self.done.to_string())?;
-                run(world, &format!("deploy {}", world.path(WEB)))?;
-                self.effects.push(Effect::Version(self.done));
+            Task::Deploy | Task::RollBack => {
+                // Even a command that fails may replace that version.
+                self.effects.retain(|effect| !matches!(effect, Effect::Answer(WEB, "/version", _)));
+                deploy(world, &self.done.to_string())?;
+                if task == Task::RollBack {
+                    deploy(world, "a mistake")?;
+                    run(world, &format!("rollback --app {WEB}"))?;
+                }
+                self.effects.push(Effect::Answer(WEB, "/version", self.done));
             }
+            Task::RollBackWithData => self.notes.roll_back_with_data(world)?,
+            Task::RestoreDatabase => self.notes.restore_database(world)?,
+            Task::RestoreVolume => self.notes.restore_volume(world)?,
+            Task::Trash => self.notes.remove_and_bring_back(world)?,
+            Task::UpdateImage => {
+                updates::update_gadget(world, self.done)?;
+                self.effects.push(Effect::Answer(GADGET, "/version", self.done));
+            }
+            Task::Renew => {
+                updates::renew_base_image(world, self.done)?;
+                self.effects.push(Effect::Answer(WEB, "/week", self.done));
+            }
+            Task::Drill => drill(world)?,
             Task::Scale => {
                 run(world, &format!("scale {count} --app {WEB}"))?;
                 self.effects.push(Effect::Servos(count));
@@ -111,7 +163,7 @@ impl Operator {
                 }
                 run(world, "backup create")?;
             }
-            Task::Restore => {
+            Task::Fork => {
                 let (name, begun) = (format!("copy-{}", self.done), Instant::now());
                 self.copies.push(name.clone());
                 run(world, &format!("db fork {db} {name}"))?;
@@ -125,7 +177,7 @@ impl Operator {
             Task::Drain => self.drain(world, site)?,
             Task::Upgrade => {
                 // First the site that may have the released version.
-                let site = if self.done <= TASKS.len() { RELEASED } else { site };
+                let site = if world.settings.released.is_some() && self.done <= TASKS.len() { RELEASED } else { site };
                 world.timeline.note(format_args!("operator: upgrades {site}"));
                 Role::ALL.into_iter().try_for_each(|role| world.lab.upgrade(site, role))?;
             }
@@ -146,14 +198,19 @@ impl Operator {
         drained
     }
 
-    /// Takes back the drains that are left, which nobody else would.
-    pub(super) fn undrain(&mut self, world: &World) -> Result<()> {
-        self.drained.drain(..).try_for_each(|site| until("the end of a drain", 2 * PATIENCE, || undrain(world, site)))
+    /// Takes back the drains and removals that are left, which nobody else would.
+    pub(crate) fn tidy_up(&mut self, world: &World) -> Result<()> {
+        self.drained
+            .drain(..)
+            .try_for_each(|site| until("the end of a drain", 2 * PATIENCE, || undrain(world, site)))?;
+        self.notes.tidy_up(world)
     }
 
-    pub(super) fn check(&mut self, world: &World) -> Result<()> {
+    pub(crate) fn check(&mut self, world: &World) -> Result<()> {
         for effect in std::mem::take(&mut self.effects) {
-            until(&format!("{effect:?}"), PATIENCE, || effect.check(world))?;
+            // Apps move to a new base image one at a time, and each is watched.
+            let limit = if matches!(effect, Effect::Answer(_, "/week", _)) { 4 * PATIENCE } else { PATIENCE };
+            until(&format!("{effect:?}"), limit, || effect.check(world))?;
         }
         self.copies.drain(..).try_for_each(|name| backups::remove_copy(world, &name))
     }
@@ -164,8 +221,8 @@ impl Effect {
         let machines = &world.lab.machines;
         let balancers = || machines.sites().iter().map(|site| machines.network().address(*site));
         match self {
-            Self::Version(version) => balancers().try_for_each(|balancer| {
-                let served = visitors::get(balancer, WEB, "/version")?;
+            Self::Answer(app, path, version) => balancers().try_for_each(|balancer| {
+                let served = visitors::get(balancer, app, path)?;
                 ensure!(served == version.to_string(), "{balancer} serves version {served}");
                 Ok(())
             })?,
@@ -193,17 +250,38 @@ impl Effect {
     }
 }
 
+fn deploy(world: &World, version: &str) -> Result<()> {
+    fs::write(world.path("web/version"), version)?;
+    run(world, &format!("deploy {}", world.path(WEB)))
+}
+
+/// A drill refuses a site with volumes, so those of the site with the fewest are moved first.
+fn drill(world: &World) -> Result<()> {
+    let with_volumes = [Journal::NAME, "shop-store", notes::APP, notes::DATABASE];
+    let mut servos: Vec<Servo> = world.api.send(call::list_all_servos().linearizable())?;
+    servos.retain(|servo| with_volumes.contains(&servo.app.as_str()) && servo.state == ServoState::Ready);
+    let in_site = |site: Site| servos.iter().filter(move |servo| servo.site.as_str() == site.name());
+    let site = *world.lab.machines.sites().iter().min_by_key(|site| in_site(**site).count()).context("no site")?;
+    in_site(site).try_for_each(|servo| run(world, &format!("volume move --app {}", servo.app)))?;
+    until("the drill to be safe", 2 * PATIENCE, || {
+        sleep(Duration::from_secs(2));
+        // It only asks for --yes.
+        world.lab.run(&["drill", &site.name()])?.failed(2)
+    })?;
+    run(world, &format!("drill {} --yes", site.name()))
+}
+
 fn undrain(world: &World, site: Site) -> Result<()> {
     run(world, &format!("host undrain {site}"))
 }
 
-fn newest_snapshot(world: &World, app: &str) -> Result<u32> {
+pub(super) fn newest_snapshot(world: &World, app: &str) -> Result<u32> {
     let data: AppData = world.api.send(call::show_data(&parsed(app)).linearizable())?;
     Ok(data.snapshots.iter().map(|snapshot| snapshot.number).max().unwrap_or_default())
 }
 
 /// Runs `pontoon COMMAND`, whose words have no spaces.
-pub(super) fn run(world: &World, command: &str) -> Result<()> {
+pub(crate) fn run(world: &World, command: &str) -> Result<()> {
     let begun = Instant::now();
     world.timeline.note(format_args!("operator: pontoon {command}"));
     let output = world.lab.run(&Vec::from_iter(command.split(' ')))?;

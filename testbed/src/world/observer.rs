@@ -1,4 +1,4 @@
-//! Follows where the servos and the data are, and records what `status --sites` predicts for the journal's volume.
+//! Follows where the servos and the data are, and records what `status` says and predicts.
 
 use std::fmt;
 use std::ops::Range;
@@ -8,26 +8,29 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use pontoon_api::apps::servos::Servo;
 use pontoon_api::observability::outages::Outages;
+use pontoon_api::problems::ProblemKind;
 use pontoon_api::states::ServoState;
 use pontoon_api::{Status, call};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::lab::journal::{Writers, Written};
-use crate::lab::ledger::Ledger;
-use crate::lab::{Api, Database, Journal, Lab, Replication, Site};
+use super::{World, check};
+use crate::lab::journal::Written;
+use crate::lab::{Api, Database, Journal, Replication, Site};
 
 const PACE: Duration = Duration::from_secs(1);
 /// The prediction and the leader are looked at less often, since that costs a controller more.
 const SLOW_PACE: Duration = Duration::from_secs(4);
+/// By then `status` must name an outage. A silent host is lost after 8 s.
+pub(super) const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 /// For the time between a write and its acknowledgement.
 const SLACK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Places {
-    pub(super) leader: Site,
-    pub(super) primary: Site,
-    pub(super) volume: Site,
+pub(crate) struct Places {
+    pub(crate) leader: Site,
+    pub(crate) primary: Site,
+    pub(crate) volume: Site,
 }
 
 impl Default for Places {
@@ -51,7 +54,7 @@ struct Prediction {
 }
 
 #[derive(Default)]
-pub(super) struct Observer(Mutex<Seen>);
+pub(crate) struct Observer(Mutex<Seen>);
 
 #[derive(Default)]
 struct Seen {
@@ -61,22 +64,26 @@ struct Seen {
     single_faults: Vec<Range<Instant>>,
     /// A controller with a wrong clock gives times that the test cannot compare with its own.
     are_clocks_wrong: bool,
+    /// When `status` named no problem, since the last check.
+    all_well: Vec<Instant>,
+    /// When it last said that the journal has lost writes.
+    loss_named_at: Option<Instant>,
     next_slow_look: Option<Instant>,
 }
 
 impl Observer {
     /// What cannot be found out now stays as it was.
-    pub(super) fn look(&self, api: &Api, lab: &Lab, ledger: &Ledger, journal: &Writers) -> Duration {
-        if self.follow_servos(api, lab, ledger, journal).is_ok()
-            && self.0.lock().unwrap().next_slow_look < Some(Instant::now())
-        {
-            let _ = self.note_leader(api).and_then(|()| self.note_prediction(api));
+    pub(crate) fn look(&self, world: &World) -> Duration {
+        let api = &world.api;
+        if self.follow_servos(world).is_ok() && self.0.lock().unwrap().next_slow_look < Some(Instant::now()) {
+            let _ = self.note_status(api).and_then(|()| self.note_prediction(api));
             self.0.lock().unwrap().next_slow_look = Some(Instant::now() + SLOW_PACE);
         }
         PACE
     }
 
-    fn follow_servos(&self, api: &Api, lab: &Lab, ledger: &Ledger, journal: &Writers) -> Result<()> {
+    fn follow_servos(&self, world: &World) -> Result<()> {
+        let (api, lab, ledger, journal) = (&world.api, &world.lab, &world.database.ledger, &world.journal.writers);
         let servos: Vec<Servo> = api.send(call::list_all_servos().linearizable())?;
         let of = |app: &'static str| {
             let ready =
@@ -87,19 +94,53 @@ impl Observer {
             journal.add(site, address);
             self.0.lock().unwrap().places.volume = site;
         }
-        // The clients of a site without a servo use that of another.
         for site in Site::THREE {
-            of("ledger").min_by_key(|(at, _)| *at != site).inspect(|(_, address)| ledger.set_app(site, *address));
+            let usable = of("ledger").filter(|(at, _)| *at == site || world.settings.ledger_moves);
+            usable.min_by_key(|(at, _)| *at != site).inspect(|(_, address)| ledger.set_app(site, *address));
         }
-        if let Ok(primary) = replication(api)?.primary() {
+        if world.has_replicas()
+            && let Ok(primary) = replication(api)?.primary()
+        {
             self.0.lock().unwrap().places.primary = primary;
         }
         Ok(())
     }
 
-    fn note_leader(&self, api: &Api) -> Result<()> {
-        let leader = api.send::<Status>(call::show_status())?.leader.context("there is no leader")?.parse()?;
-        self.0.lock().unwrap().places.leader = leader;
+    fn note_status(&self, api: &Api) -> Result<()> {
+        let (asked, status) = (Instant::now(), api.send::<Status>(call::show_status())?);
+        let mut seen = self.0.lock().unwrap();
+        seen.places.leader = status.leader.context("there is no leader")?.parse()?;
+        if status.problem_details.iter().all(|problem| check::is_harmless(problem.kind)) {
+            seen.all_well.push(asked);
+        }
+        let mut of_journal = status.problem_details.iter().filter(|problem| problem.subject == Journal::NAME);
+        if of_journal.any(|problem| matches!(problem.kind, ProblemKind::WritesLost | ProblemKind::OlderVolumeReplaced))
+        {
+            seen.loss_named_at = Some(asked);
+        }
+        Ok(())
+    }
+
+    /// Fails if `status` named no problem although clients had long waited, or has not named the last of `losses`.
+    pub(super) fn check_status(&self, world: &World, losses: &[&[Written]]) -> Result<()> {
+        let commits = Vec::from_iter(world.database.ledger.history().commits.iter().map(|commit| commit.at));
+        let numbers = Vec::from_iter(world.journal.written().iter().map(|one| one.acknowledged));
+        let all_well = std::mem::take(&mut self.0.lock().unwrap().all_well);
+        for (store, times) in [("database", commits), ("volume", numbers)] {
+            for pause in times.windows(2) {
+                // Clients need a moment to find that it works again.
+                let unnoticed = pause[0] + NOTICED_WITHIN..pause[1] - SLOW_PACE;
+                let (length, ago) = (pause[1] - pause[0], pause[0].elapsed());
+                ensure!(
+                    !all_well.iter().any(|at| unnoticed.contains(at)),
+                    "{ago:.0?} ago the {store} took no write for {length:.0?}, and `status` named no problem"
+                );
+            }
+        }
+        self.note_status(&world.api)?;
+        let last = losses.last().map(|lost| lost[0]);
+        let is_named = self.0.lock().unwrap().loss_named_at >= last.map(|one| one.acknowledged);
+        ensure!(is_named, "{last:?} is lost, and `status` has not said so");
         Ok(())
     }
 
@@ -117,11 +158,11 @@ impl Observer {
         Ok(())
     }
 
-    pub(super) fn places(&self) -> Places {
+    pub(crate) fn places(&self) -> Places {
         self.0.lock().unwrap().places
     }
 
-    pub(super) fn has_prediction(&self) -> Result<()> {
+    pub(crate) fn has_prediction(&self) -> Result<()> {
         ensure!(
             !self.0.lock().unwrap().predictions.is_empty(),
             "`status --sites` does not say that it would fail over"
@@ -129,16 +170,16 @@ impl Observer {
         Ok(())
     }
 
-    pub(super) fn set_clocks_wrong(&self, are_wrong: bool) {
+    pub(crate) fn set_clocks_wrong(&self, are_wrong: bool) {
         self.0.lock().unwrap().are_clocks_wrong = are_wrong;
     }
 
-    pub(super) fn note_single_fault(&self, period: Range<Instant>) {
+    pub(crate) fn note_single_fault(&self, period: Range<Instant>) {
         self.0.lock().unwrap().single_faults.push(period);
     }
 
     /// Fails if the loss of these numbers is worse than what was predicted before it.
-    pub(super) fn check_loss(&self, lost: &[Written]) -> Result<()> {
+    pub(crate) fn check_loss(&self, lost: &[Written]) -> Result<()> {
         let (seen, first, last) = (self.0.lock().unwrap(), lost[0], lost[lost.len() - 1]);
         let before = |time| seen.predictions.iter().rfind(move |prediction| prediction.made <= time);
         if let Some(newest) = before(last.acknowledged) {
@@ -160,7 +201,7 @@ impl Observer {
     }
 }
 
-pub(super) fn replication(api: &Api) -> Result<Replication> {
+pub(crate) fn replication(api: &Api) -> Result<Replication> {
     let services: Vec<Value> = api.send(call::list_services().linearizable())?;
     let service = services.iter().find(|service| service["name"] == Database::NAME).context("there is no database")?;
     Ok(Replication::deserialize(&service["replication"])?)

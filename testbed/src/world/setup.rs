@@ -1,0 +1,112 @@
+//! Starts the lab of a [`World`], and deploys its apps.
+
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fs, thread};
+
+use anyhow::{Context, Result};
+
+use super::{LabelWriter, Observer, Operator, RELEASED, SHOP, Settings, Timeline, Visitors, WEB, World, check, notes};
+use crate::cluster::{PATIENCE, output_of};
+use crate::lab::ledger::{self, Ledger};
+use crate::lab::{Bucket, Database, Installed, Internet, Journal, Lab, Options, Role, Site, images};
+use crate::until;
+
+const JOURNAL_PACE: Duration = Duration::from_millis(200);
+/// What one server cannot give, with the file that asks for it.
+const OF_SEVERAL_SITES: [(&str, &str); 3] = [
+    ("ledger/pontoon.toml", ", site-b = 1, site-c = 1"),
+    ("journal/pontoon.toml", "replicas = 2\nfailover = \"auto\""),
+    ("shop/compose.yaml", "x-pontoon: { replicas: 2, failover: auto }"),
+];
+
+impl World {
+    pub(super) fn start(settings: &Settings) -> Result<Self> {
+        // Logs of an earlier run would mislead.
+        let _ = fs::remove_dir_all(&settings.folder);
+        fs::create_dir_all(&settings.folder)?;
+        let timeline = Timeline::create(&settings.folder.join("timeline.txt"))?;
+        let roles = vec![(RELEASED, Role::Agent), (RELEASED, Role::Balancer)];
+        let lab = Arc::new(Lab::start(&Options {
+            sources: vec![images::in_repository("images/services/postgres"), ledger::app(), Journal::source()],
+            five_sites: true,
+            most_sites: Some(settings.sites),
+            homes: Vec::from_iter(settings.home),
+            installed: settings.released.clone().map(|binary| Installed { binary, roles }),
+            settable_clocks: true,
+            ..Options::default()
+        })?);
+        timeline.note(format_args!("the lab is up: {settings:?}"));
+        let world = Self {
+            database: Database { ledger: Ledger::default(), lab: Arc::clone(&lab) },
+            journal: Journal::new(Arc::clone(&lab), JOURNAL_PACE),
+            internet: Internet::start(&lab.machines)?,
+            bucket: Bucket::start(&lab.machines)?,
+            api: lab.api()?,
+            lab,
+            observer: Observer::default(),
+            timeline,
+            settings: settings.clone(),
+            operator: Mutex::new(Operator::new(settings.seed)),
+            visitors: Visitors::default(),
+            labels: LabelWriter::default(),
+            folder: tempfile::tempdir()?,
+        };
+        world.copy_sources().map(|()| world)
+    }
+
+    fn copy_sources(&self) -> Result<()> {
+        let own = [WEB, SHOP, notes::APP].map(|app| (app, images::in_repository("testbed/src/world/apps").join(app)));
+        for (app, source) in own.into_iter().chain([("ledger", ledger::app()), (Journal::NAME, Journal::source())]) {
+            output_of(Command::new("cp").arg("-r").arg(source).arg(self.path(app)))?.ok()?;
+        }
+        if !self.has_replicas() {
+            for (file, text) in OF_SEVERAL_SITES {
+                fs::write(self.path(file), fs::read_to_string(self.path(file))?.replace(text, ""))?;
+            }
+        }
+        let busybox = self.path("shop/busybox");
+        self.lab.machines.on(Site::A, &format!("cp /usr/bin/busybox {}", Lab::SHARE))?;
+        fs::copy(self.lab.share().join("busybox"), &busybox)?;
+        Ok(fs::set_permissions(busybox, fs::Permissions::from_mode(0o755))?)
+    }
+
+    pub(super) fn deploy(&self) -> Result<()> {
+        let (lab, settings) = (&self.lab, &self.settings);
+        let set = lab.json(&["backup", "set", Bucket::URL, "--endpoint", &self.bucket.endpoint])?;
+        lab.ok(&["backup", "kit", "--saved"])?;
+        fs::write(self.path("passphrase"), set["passphrase"].as_str().context("no passphrase")?)?;
+        let with_database = || {
+            self.database.create(settings.replicas, self.path("ledger").as_ref())?;
+            if settings.ledger_moves {
+                lab.ok(&["scale", "3", "--site=site-a=0", "--site=site-b=0", "--site=site-c=0", "--app", "ledger"])?;
+            }
+            lab.ok(&["app", "create", WEB])?;
+            lab.ok(&["db", "attach", Database::NAME, "--app", WEB])?;
+            lab.ok(&["deploy", &self.path(WEB)])
+        };
+        let others = || {
+            lab.machines.sites().iter().try_for_each(|site| lab.join(*site, Role::Balancer))?;
+            self.internet.turn_name_servers_on(lab)?;
+            self.internet.delegate(lab, settings.sites - usize::from(settings.home.is_some()))?;
+            lab.ok(&["deploy", &self.path(Journal::NAME)])?;
+            lab.ok(&["deploy", &self.path("shop/compose.yaml")])?;
+            notes::deploy(self)
+        };
+        thread::scope(|scope| {
+            let others = scope.spawn(others);
+            with_database().and(others.join().expect("no panic"))
+        })?;
+        self.timeline.note(format_args!("all apps are deployed"));
+        Ok(())
+    }
+
+    pub(super) fn until_settled(&self) -> Result<()> {
+        if self.has_replicas() {
+            until("a replica of the journal", 2 * PATIENCE, || self.observer.has_prediction())?;
+        }
+        check::until_healthy(self, PATIENCE * 2)
+    }
+}
