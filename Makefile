@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo program test-binaries test-images test next-level released test-slow test-ansible test-install test-arm64 test-compose test-apps torture verify sim model fuzz setup images build dist package release client-macos publish ci advisories check lint rustdoc book fix bench soak
+.PHONY: help demo program test-binaries test-images test next-level released test-slow test-ansible test-install test-arm64 test-compose test-apps scenarios torture verify nightly sim model fuzz setup images build dist package release client-macos publish ci advisories check lint rustdoc book fix bench soak
 
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
@@ -38,6 +38,7 @@ test: ## set up what is missing and run every test that does not take long
 	@hack/setup.sh
 	@$(MAKE) --no-print-directory --jobs test-images test-binaries
 	hack/check-tests.py
+	hack/test-verify.py
 	@rm -f $(test_report)
 	$(CARGO) nextest run --locked --workspace --profile $(NEXTEST_PROFILE) --test-threads $(test_threads); \
 		status=$$?; test -f $(test_report) && hack/skipped-tests.py $(test_report) && exit $$status
@@ -88,11 +89,16 @@ torture: setup test-binaries ## faults from seeds on the whole product: SEEDS=1-
 		PONTOON_TORTURE_SITES=$(SITES) PONTOON_TORTURE_RELEASED=$(abspath $(RELEASED)) \
 		$(CARGO) nextest run --locked --workspace --profile torture --ignore-default-filter --no-capture -E 'test(=torture::seeds)'
 
-# One after the other, and no test may be skipped.
-verify: export PONTOON_REQUIRE_DOCKER = 1
-verify: export PONTOON_REQUIRE_DISKS = 1
-verify: export PONTOON_REQUIRE_RELEASED_DATA = 1
-verify: check test test-slow sim model fuzz test-compose test-apps test-arm64 torture ## all that a release needs; takes most of a day, and root
+scenarios: setup test-binaries ## scenarios on shared clusters: SEED=N for their order, or ONLY=NAME,… Needs root
+	PONTOON_REQUIRE_DOCKER=1 PONTOON_REQUIRE_DISKS=1 PONTOON_SCENARIO_SEED=$(SEED) PONTOON_SCENARIOS=$(ONLY) \
+		$(CARGO) nextest run --locked --workspace --profile slow --ignore-default-filter --no-capture \
+		-E 'package(pontoon-testbed) & test(/^scenarios::/)'
+
+verify: ## all that a release needs, recorded for this commit; resumes after an interruption. Needs root
+	hack/verify.py verify
+
+nightly: ## the same way: more seeds and rounds, fuzzing, Wine, Ansible, arm64 and all languages
+	hack/verify.py nightly
 
 sim: ## thousands of simulated clusters: PONTOON_SIM_SEEDS=how many, or PONTOON_SIM_SEED=which one to replay
 	PONTOON_SIM_SEEDS=$${PONTOON_SIM_SEEDS:-5000} $(CARGO) test --locked --profile sim -p pontoon-consensus --lib \
@@ -125,6 +131,7 @@ package: ## Debian packages and archives for amd64 and arm64, into target/packag
 	packaging/build.sh
 
 release: ## a signed release, into target/publish: PONTOON_RELEASE_URL=… MINISIGN_KEY=FILE APT_KEY=FILE; PLATFORMS=amd64 builds less
+	hack/verify.py passed
 	packaging/release.sh $(target)/publish $(PLATFORMS)
 
 client-macos: ## on a Mac: the client for a release, into target/client: PONTOON_RELEASE_URL=… PONTOON_RELEASE_KEY=…

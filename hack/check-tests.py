@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Fails if a test runs neither in `make test` nor in a slice of `make test-slow`, or a script of tests is in neither a slice nor `make verify`.
+"""Fails if a test runs neither in `make test` nor in a slice of `make test-slow`, or nothing runs a script of tests.
 
 It finds tests that a filter leaves out, that are ignored, or whose file is not compiled. The tests must be built.
 """
@@ -43,7 +43,9 @@ def orphaned_tests() -> list[str]:
 
 
 def orphaned_scripts() -> list[str]:
-    callers = output("make", "--dry-run", "verify") + (ROOT / "hack/test-slow.sh").read_text()
+    callers = (ROOT / "hack/checks.toml").read_text()
+    callers += output("make", "--dry-run", *re.findall(r"make ((?:test-|fuzz)[\w-]*)", callers))
+    callers += (ROOT / "hack/test-slow.sh").read_text()
     return [f"{name}: nothing runs it" for name in files(*SCRIPTS) if name.removesuffix("/__main__.py") not in callers]
 
 

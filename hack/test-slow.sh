@@ -5,6 +5,7 @@
 # usage: hack/test-slow.sh                   everything, with many rounds of each test
 #        hack/test-slow.sh SLICE             one job and a share of the long tests, with few rounds
 #        hack/test-slow.sh --images SLICE    only the slice's job, if it tests images; these jobs need nothing compiled
+#        hack/test-slow.sh --job JOB…        one job with its arguments, with few rounds
 #        hack/test-slow.sh --list            the slices with their jobs, one per line
 #        hack/test-slow.sh --filter          all that the slices run, as a filter for nextest
 #
@@ -18,8 +19,9 @@ short_jobs=(documentation second_engine registry rented_machine client_alone pac
 for language in $other_languages; do short_jobs+=("images $language"); done
 long_jobs=(upgrades ansible_role install_machines rescue "released 0.2" "released 0.3" windows_client tutorial)
 long_jobs+=("released 1.0" "released_data 0_[12]" "released_data (0_3|1_0)")
+long_jobs+=("scenarios one_server" "scenarios two_servers_and_a_home" "scenarios three_sites")
 # The tests in the lab take minutes each, so a slice has only about two of them.
-readonly lab_shares=18
+readonly lab_shares=16
 for share in $(seq $lab_shares); do long_jobs+=("lab $share"); done
 readonly -a short_jobs long_jobs all_jobs=("${short_jobs[@]}" "${long_jobs[@]}")
 
@@ -28,8 +30,9 @@ readonly seeds=10
 # They need a second binary, so they are a job.
 readonly upgrade_tests='test(/^upgrade::/)'
 readonly released_tests='test(/^(nat::a_released|released::)/)'
-readonly in_lab='(kind(test) & package(pontoon-testbed) & test(/^(disaster|drill|lab|names|nat|older_disks|released|replica|replication|torture)::/))'
-readonly lab_tests="($in_lab - default() - $released_tests)"
+readonly in_lab='(kind(test) & package(pontoon-testbed) & test(/^(disaster|drill|lab|names|nat|older_disks|released|replica|replication|scenarios|torture)::/))'
+readonly scenario_tests="($in_lab & test(/^scenarios::/))"
+readonly lab_tests="($in_lab - default() - $released_tests - $scenario_tests)"
 readonly long_tests="((not default()) - $upgrade_tests - $in_lab)"
 slice=
 failed=()
@@ -100,8 +103,20 @@ windows_client() { hack/test-windows.sh; }
 
 tutorial() { hack/test-tutorial.sh; }
 
-lab() { # SHARE
-    slow_tests "$lab_tests" --partition "slice:$1/$lab_shares"
+lab() { # SHARE [SHARES]
+    slow_tests "$lab_tests" --partition "slice:$1/${2:-$lab_shares}"
+}
+
+scenarios() { # CLUSTER
+    slow_tests "test(=scenarios::$1)"
+}
+
+long_share() { # SHARE OF FOUR
+    slow_tests "$long_tests" --partition "slice:$1/4"
+}
+
+hyper() { # [ARGUMENT]…
+    PONTOON_HTTP1=hyper nextest --profile hyper "$@"
 }
 
 released() { # VERSION
@@ -146,7 +161,7 @@ one_slice() {
         local share=(--partition "slice:$((slice + 1))/${#short_jobs[@]}")
         run "long tests" slow_tests "$long_tests" "${share[@]}"
         PONTOON_SIM_FROM=$((slice * seeds)) PONTOON_SIM_SEEDS=$seeds run "simulated clusters" slow_tests 'test(every_invariant_holds)'
-        PONTOON_HTTP1=hyper run "the balancer with hyper" nextest --profile hyper "${share[@]}"
+        run "the balancer with hyper" hyper "${share[@]}"
     fi
     run_job "${all_jobs[slice]}"
 }
@@ -154,14 +169,21 @@ one_slice() {
 everything() {
     local job more_rounds='test(power_cut) | test(damage) | test(growth) | test(simulation::tests) | test(git_sync::the_newest)'
     PONTOON_SLOW=1 PONTOON_SIM_SEEDS=$((${#short_jobs[@]} * seeds)) run "long tests" slow_tests "($long_tests) | $more_rounds"
-    PONTOON_HTTP1=hyper run "the balancer with hyper" nextest --profile hyper
+    run "the balancer with hyper" hyper
     for job in "${all_jobs[@]}"; do run_job "$job"; done
 }
 
 case ${1:-} in
     '') everything ;;
     --list) for at in "${!all_jobs[@]}"; do echo "$at ${all_jobs[at]}"; done ;;
-    --filter) echo "$long_tests | $lab_tests | $upgrade_tests | $released_tests" ;;
+    --filter) echo "$long_tests | $lab_tests | $scenario_tests | $upgrade_tests | $released_tests" ;;
+    --job)
+        [ "$(type -t "${2:-}")" = function ] || { echo "test-slow: there is no job '${2:-}'; see --list" >&2; exit 2; }
+        # An interrupted job may have left another version in its place.
+        make program
+        slice=alone
+        run "${*:2}" "${@:2}"
+        ;;
     --images)
         choose_slice "${2:-}"
         [[ ${all_jobs[slice]} != images* ]] || run_job "${all_jobs[slice]}"

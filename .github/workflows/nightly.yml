@@ -22,3 +22,5 @@ jobs:
       - run: make advisories
       - run: make verify
         if: ${{ !cancelled() }}
+      - run: make nightly
+        if: ${{ !cancelled() }}

@@ -33,11 +33,15 @@ jobs:
     needs: macos
     # CONTRIBUTING.md says what it needs.
     runs-on: [self-hosted, linux]
-    timeout-minutes: 180
+    timeout-minutes: 480
     steps:
       - uses: actions/checkout@v4
         with:
+          # The tests of upgrades build earlier commits.
+          fetch-depth: 0
           persist-credentials: false
+      # It ends at once if this commit has passed on this runner.
+      - run: make verify
       - uses: actions/download-artifact@v4
         with:
           name: macos

@@ -1,0 +1,57 @@
+#!/usr/bin/env python3
+"""Tests verify.py in a repository of its own."""
+
+import json
+import os
+import shutil
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+
+class Verify(unittest.TestCase):
+    def setUp(self) -> None:
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.hack = self.folder / "repository/hack"
+        self.hack.mkdir(parents=True)
+        shutil.copy(Path(__file__).with_name("verify.py"), self.hack)
+
+    def shell(self, line: str) -> subprocess.CompletedProcess[str]:
+        own, root = {"PATH": os.environ["PATH"], "HOME": str(self.folder)}, self.hack.parent
+        return subprocess.run(line, shell=True, cwd=root, env=own, capture_output=True, text=True, check=False)
+
+    def commit(self, *steps: str) -> None:
+        (self.hack / "checks.toml").write_text(f"verify = {json.dumps(steps)}")
+        self.expect("git init && git add . && git -c user.name=a -c user.email=a commit --allow-empty -m a", 0)
+
+    def expect(self, line: str, code: int, text: str = "") -> None:
+        ended = self.shell(line)
+        self.assertEqual(ended.returncode, code, ended)
+        self.assertIn(text, ended.stdout + ended.stderr)
+
+    def test_it_resumes_after_a_kill_and_remembers_failures(self) -> None:
+        self.commit("mkdir ~/once", "test -e ~/mended", "test -e ~/mended || kill -9 $(cat ~/pid)")
+        self.expect("echo $$ >~/pid; exec hack/verify.py verify", -9)
+        self.expect("hack/verify.py passed", 1, "2 of 3 steps")
+        self.expect("touch ~/mended; hack/verify.py verify", 0, "FAILED: exit code 1")
+        self.expect("hack/verify.py passed", 0)
+
+    def test_a_skipped_test_fails(self) -> None:
+        self.commit("echo SKIPPED browsers: none is installed")
+        self.expect("hack/verify.py verify", 1, "FAILED: SKIPPED browsers")
+
+    def test_a_record_counts_only_for_its_commit(self) -> None:
+        self.commit("true")
+        self.expect("hack/verify.py verify", 0)
+        self.expect("touch new; hack/verify.py passed", 1, "commit or remove")
+        self.commit("true")
+        self.expect("hack/verify.py passed", 1, "1 of 1 steps")
+
+    def test_the_caller_cannot_choose_another_binary(self) -> None:
+        self.commit('test "$PONTOON_BIN$PONTOON_REQUIRE_DOCKER" = 1')
+        self.expect("PONTOON_BIN=other hack/verify.py verify", 0)
+
+
+if __name__ == "__main__":
+    unittest.main()

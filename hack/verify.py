@@ -1,0 +1,125 @@
+#!/usr/bin/env python3
+"""Runs the steps of `make verify` or `make nightly`, and records the result and time of each for the commit.
+
+usage: verify.py verify|nightly     runs those of hack/checks.toml that have not passed on this commit yet
+       verify.py passed             fails unless all of `verify` have; it runs nothing
+
+Records and logs are in ~/.cache/pontoon-verify/COMMIT. Remove that folder to run everything again.
+"""
+
+import fcntl
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+import tomllib
+
+ROOT = Path(__file__).resolve().parent.parent
+# Far more than any step takes on a slow machine with empty caches.
+STEP_HOURS = {"verify": 3, "nightly": 8}
+# With these, a test fails instead of skipping itself.
+REQUIRED = "ACME BROWSER CLOCK DISKS DOCKER GITEA HTTPWG MAIL PYTHON_TOOLS RELEASED_DATA SYSLOG"
+# Advisories change without a commit, so `make advisories` checks them apart.
+SKIPPED = re.compile(r"\bSKIPPED\b(?!.*advisor).*")
+
+
+@dataclass(frozen=True)
+class Attempt:
+    step: str
+    seconds: float
+    failure: str | None
+
+
+def git(*words: str) -> str:
+    return subprocess.run(["git", *words], cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+
+def clean_commit() -> str:
+    if changes := git("status", "--porcelain"):
+        sys.exit(f"verify: results count only for a commit; commit or remove these changes:\n{changes}")
+    return git("rev-parse", "HEAD")
+
+
+class Record:
+    """Keeps every attempt, since a step that passes only when repeated has found a bug."""
+
+    def __init__(self, commit: str, suite: str) -> None:
+        self.folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "pontoon-verify", commit, suite)
+        self.folder.mkdir(parents=True, exist_ok=True)
+        self.file = self.folder / "record.json"
+        try:
+            fcntl.flock(os.open(self.folder, os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            sys.exit(f"verify: `make {suite}` is running on this commit; wait until it has ended")
+        self.attempts = [Attempt(**one) for one in json.loads(self.file.read_text())] if self.file.exists() else []
+
+    def add(self, attempt: Attempt) -> None:
+        self.attempts.append(attempt)
+        with self.file.with_suffix(".new").open("w") as new:
+            json.dump([asdict(one) for one in self.attempts], new, indent=1)
+            new.flush()
+            os.fsync(new.fileno())
+        Path(new.name).replace(self.file)
+
+    def missing(self, steps: list[str]) -> list[str]:
+        passed = {attempt.step for attempt in self.attempts if not attempt.failure}
+        return [step for step in steps if step not in passed]
+
+    def table(self) -> str:
+        rows = [f"| `{one.step}` | {one.seconds / 60:.1f} | {one.failure or 'passed'} |" for one in self.attempts]
+        total = f"| all | {sum(one.seconds for one in self.attempts) / 60:.1f} | |"
+        return "\n".join(["| step | minutes | result |", "|---|---|---|", *rows, total])
+
+
+def environment() -> dict[str, str]:
+    """Without the caller's PONTOON_ and make variables, which could choose another binary or fewer tests."""
+    kept = ("PONTOON_RELEASED_DATA", "PONTOON_DEBIAN_MIRROR")
+    dropped = re.compile("PONTOON_.*|MAKEFLAGS|APPS|CASES|FAULTS|IMAGES_TESTED|ONLY|SEEDS?|SLICE")
+    own = {name: value for name, value in os.environ.items() if name in kept or not dropped.fullmatch(name)}
+    return own | {f"PONTOON_REQUIRE_{name}": "1" for name in REQUIRED.split()}
+
+
+def run(step: str, log: Path, hours: int) -> Attempt:
+    print(f"verify: {step}; its output is in {log}", flush=True)
+    began, words = time.monotonic(), ["timeout", "--kill-after=60", f"{hours}h", "sh", "-ec", step]
+    with (
+        log.open("w") as out,
+        subprocess.Popen(words, cwd=ROOT, env=environment(), stdin=subprocess.DEVNULL, stdout=out, stderr=out) as child,
+    ):
+        try:
+            code = child.wait()
+        finally:
+            # `timeout` passes it on to all that the step has started.
+            child.terminate()
+    skipped = SKIPPED.search(log.read_text(errors="replace"))
+    failure = f"exit code {code}" if code else skipped and skipped[0]
+    return Attempt(step, time.monotonic() - began, failure and f"FAILED: {failure}; see {log}")
+
+
+def main(action: str) -> None:
+    suite, commit = "verify" if action == "passed" else action, clean_commit()
+    steps, record = tomllib.loads((ROOT / "hack/checks.toml").read_text())[suite], Record(commit, suite)
+    for step in record.missing(steps) if action != "passed" else []:
+        attempt = run(step, record.folder / f"{len(record.attempts) + 1}.log", STEP_HOURS[suite])
+        if clean_commit() != commit:
+            sys.exit(f"verify: the checkout has left {commit} during `{step}`, which is therefore not recorded")
+        record.add(attempt)
+    print(record.table())
+    if missing := record.missing(steps):
+        sys.exit(f"verify: {len(missing)} of {len(steps)} steps have not passed on {commit}; `make {suite}` runs them")
+
+
+if __name__ == "__main__":
+    if sys.argv[1:] not in (["verify"], ["nightly"], ["passed"]):
+        sys.exit(__doc__)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        main(sys.argv[1])
+    except KeyboardInterrupt:
+        sys.exit("verify: interrupted; the same command resumes with this step")
