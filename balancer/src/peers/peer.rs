@@ -39,7 +39,7 @@ pub struct Peer {
     pub(super) needs_offers: CancellationToken,
     /// Grows when the connections that workers have opened should get no more requests.
     generation: AtomicU32,
-    /// How the last connection for probes was made.
+    /// The best way that worked when it was last tried.
     way: Mutex<Way>,
     flaps: Mutex<Flaps>,
     /// Number of connections, of all workers, on which it does not respond while requests wait.
@@ -109,7 +109,7 @@ impl Peer {
 
     /// How it is reached; `None` before the first attempt has ended.
     pub(super) fn path(&self) -> Option<Path> {
-        let way = self.is_up().then(|| if self.is_offering() { Way::Reverse } else { lock(&self.way).clone() });
+        let way = self.is_up().then(|| lock(&self.way).clone());
         let round_trip = self.round_trip().filter(|_| way.is_some());
         let is_known = round_trip.is_some() || self.failed_at.load(Ordering::Relaxed) != 0;
         is_known.then(|| Path { role: MachineRole::Balancer, name: self.name.to_string(), way, round_trip })

@@ -12,7 +12,7 @@ use pontoon_model::MachineRole;
 use pontoon_proto::network::Way;
 use pontoon_relay::Relays;
 use tokio::task::JoinSet;
-use tokio::time::{interval, sleep};
+use tokio::time::{interval, sleep, timeout};
 
 use super::hello::Hello;
 use super::offer::{self, WorkerSenders};
@@ -24,7 +24,7 @@ pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Backoff between two attempts to connect: a restarted peer is back within a second.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// How often the address of a relayed peer is tried.
+/// How often the address of a peer is tried that is reached in another way.
 const DIRECT_RETRY: Duration = Duration::from_secs(10);
 /// How often the controllers learn how the peers are reached.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -64,7 +64,11 @@ pub(crate) async fn keep(peers: Arc<Peers>, relays: Relays, worker_senders: Work
 async fn probe(peer: Arc<Peer>, relays: Relays) {
     let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
     loop {
-        peer.until_offering(false).await;
+        tokio::select! {
+            biased;
+            () = peer.until_offering(false) => {}
+            () = try_address(&peer, &relays) => {}
+        }
         let ended = tokio::select! {
             ended = probe_over_one_connection(&peer, &relays, &mut backoff) => ended,
             () = peer.until_offering(true) => Ok(()),
@@ -73,9 +77,20 @@ async fn probe(peer: Arc<Peer>, relays: Relays) {
             Ok(()) => peer.outdate_connections(),
             Err(error) => {
                 peer.failed(&error);
-                sleep(backoff.wait()).await;
+                let _ = timeout(backoff.wait(), peer.until_offering(true)).await;
             }
         }
+    }
+}
+
+/// A peer goes on offering after a firewall has opened again, but only one that can be dialled is a name server or gets
+/// DNS records. Never returns.
+async fn try_address(peer: &Peer, relays: &Relays) {
+    peer.set_way(Way::Reverse);
+    loop {
+        sleep(DIRECT_RETRY).await;
+        let can_be_dialled = links::dial_directly(peer, Hello::Ask, relays.credentials()).await.is_ok();
+        peer.set_way(if can_be_dialled { Way::Direct } else { Way::Reverse });
     }
 }
 
