@@ -3,7 +3,7 @@
 //! [`Cluster`] starts three controllers, two agents and two balancers. [`Controllers`] starts only controllers, with
 //! links that can be cut ([`proxy`]) and disks that can be filled ([`disk`]). [`until()`] waits for a condition and
 //! reports why it is not true yet; [`load`] sends requests continuously and counts failures; [`writer`] writes
-//! continuously and remembers what was acknowledged. [`lab`] has three sites, with machines that can lose power and network.
+//! continuously and remembers what was acknowledged. [`lab`] has machines that can lose power and network.
 //! [`world`] puts apps, clients and checks on it, for scenarios and for the random faults of [`torture`].
 
 pub mod api;

@@ -12,6 +12,7 @@ use pontoon_testbed::world::{Scenario, World};
 use pontoon_testbed::{scenarios, skip, until};
 
 pub const IN_THREE_SITES: &[Scenario] = scenarios![
+    a_wiped_member_does_not_count_until_it_has_caught_up,
     no_commit_is_lost_in_a_site_loss_a_cut_and_a_switchover,
     a_primary_that_crashes_without_controllers_starts_again,
     a_leader_that_can_dial_but_not_be_dialled_does_not_stop_the_database,
@@ -179,13 +180,11 @@ fn full_disks_lose_nothing() -> Result<()> {
     })
 }
 
-#[test]
-fn a_wiped_member_does_not_count_until_it_has_caught_up() -> Result<()> {
-    replicated(|database| {
-        keep_serving(database, &[Fault::Wipe(Standby)])?;
-        fail_over(database, &[Fault::Wipe(Primary)])?;
-        survive(database, &[Fault::WipeWhileOtherLags]).map(drop)
-    })
+fn a_wiped_member_does_not_count_until_it_has_caught_up(world: &World) -> Result<()> {
+    let database = &world.database;
+    keep_serving(database, &[Fault::Wipe(Standby)])?;
+    fail_over(database, &[Fault::Wipe(Primary)])?;
+    survive(database, &[Fault::WipeWhileOtherLags]).map(drop)
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The fault test of the whole product (`make torture`).
 //!
 //! A seed makes a [`Schedule`] of faults. They hit a [`World`]: a lab with apps, their clients and an operator, all at work at once.
-//! Every few rounds the faults pause, the cluster must become healthy by itself, and each check goes through the history.
+//! Every few rounds the faults pause, the cluster must become healthy by itself, and the checks run.
 
 mod fault;
 mod schedule;

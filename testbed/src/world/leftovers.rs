@@ -8,11 +8,12 @@ use super::World;
 use crate::cluster::PATIENCE;
 use crate::until;
 
-/// Prints the servo of each container, and a line for each paused one, unfinished copy and rule of a drill.
+/// Prints the servo of each container, and a line for each paused one, unfinished copy and rule of a drill. A copy
+/// counts after ten minutes, since the leader repeats a deletion that has failed after five.
 const SURVEY: &str = r#"
     docker ps --all --filter label=pontoon.servo --format '{{.Label "pontoon.servo"}}'
     docker ps --filter status=paused --format '{{.Names}} is paused'
-    find /var/lib/pontoon/agent/data -maxdepth 3 -path '*/volumes/*.new'
+    find /var/lib/pontoon/agent/data -maxdepth 3 -path '*/volumes/*.new' -mmin +10
     iptables -t mangle -S | sed -n /DRILL/p"#;
 
 pub(super) fn check(world: &World) -> Result<()> {

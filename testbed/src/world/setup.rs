@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, thread};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
+use super::operator::newest_snapshot;
 use super::{LabelWriter, Observer, Operator, RELEASED, SHOP, Settings, Timeline, Visitors, WEB, World, check, notes};
 use crate::cluster::{PATIENCE, output_of};
 use crate::lab::ledger::{self, Ledger};
@@ -106,6 +107,13 @@ impl World {
     pub(super) fn until_settled(&self) -> Result<()> {
         if self.has_replicas() {
             until("a replica of the journal", 2 * PATIENCE, || self.observer.has_prediction())?;
+        }
+        // If its host is lost during the test restore, only another backup ends that problem.
+        for database in [Database::NAME, notes::DATABASE] {
+            until(&format!("the first backup of {database}"), 2 * PATIENCE, || {
+                ensure!(newest_snapshot(self, database)? > 0, "there is none");
+                Ok(())
+            })?;
         }
         check::until_healthy(self, PATIENCE * 2)
     }
