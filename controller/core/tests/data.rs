@@ -308,6 +308,16 @@ fn snapshots_follow_their_schedule_go_to_another_site_and_keep_a_good_one() {
 }
 
 #[test]
+fn a_dump_whose_test_restore_fails_is_repeated_twice() {
+    let mut world = world();
+    let lost = Some("the host was lost");
+    for (unverified, is_repeated) in [(lost, true), (None, false), (lost, true), (lost, true), (lost, false)] {
+        snapshot(&mut world, unverified).unwrap();
+        assert_eq!((due(&world, 1), due(&world, 2).is_some()), (None, is_repeated));
+    }
+}
+
+#[test]
 fn an_outage_counts_on_the_newest_good_snapshot_that_it_leaves() {
     use pontoon_core::data::recovery::DataCopy;
     use pontoon_core::what_if::outage::Effect;

@@ -30,6 +30,9 @@ use crate::state::progress::has_started;
 const FIRST_SNAPSHOT: Duration = Duration::from_secs(5 * 60);
 /// The dump of a large database and its test take hours, for which the hourly snapshots of other apps cannot wait.
 const SNAPSHOT_HOLDS_UP_OTHERS: Duration = Duration::from_secs(10 * 60);
+/// After a test restore has failed. Each try is a full dump, so a lasting failure goes back to the schedule.
+const DUMP_RETRY: Duration = Duration::from_secs(2 * 60);
+const MOST_DUMP_RETRIES: u32 = 2;
 /// After an automatic failover has failed.
 const FAILOVER_RETRY: Duration = Duration::from_secs(30);
 /// The planner places the servos of an app within this time after a move.
@@ -106,6 +109,7 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
         {
             last.at
         }
+        Some(last) if repeats_dump(state, app) => last.at.plus(every.min(DUMP_RETRY)),
         Some(last) => last.at.plus(every),
         None => row.volumes.values().map(|volume| volume.created_at).min()?.plus(every.min(FIRST_SNAPSHOT)),
     };
@@ -123,6 +127,16 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
     wanted.into_iter().filter(|(is_wanted, _)| *is_wanted).map(|(_, action)| action).find(|action| {
         copies.is_none_or(|copies| copies.may_retry(action, now)) && state.checked_action(app, action).is_ok()
     })
+}
+
+/// A test restore also fails if its host restarts meanwhile, which says nothing about the next dump.
+fn repeats_dump(state: &State, app: &AppName) -> bool {
+    let snapshots = state.copies_of(app).map(|copies| copies.snapshots.as_slice()).unwrap_or_default();
+    let Some(last) = snapshots.last().filter(|last| last.dump_of.is_some()) else { return false };
+    // By their numbers, since those in between may have been pruned.
+    let last_good = snapshots.iter().rfind(|one| one.unverified.is_none()).map_or(0, |one| one.number);
+    let failures = last.number.saturating_sub(last_good);
+    (1..=MOST_DUMP_RETRIES).contains(&failures) && loader_host(state, app).is_ok()
 }
 
 /// Whether the volumes have moved to the place of a snapshot or its WAL, or that is gone, and there is a better one.

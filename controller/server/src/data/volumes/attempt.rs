@@ -24,8 +24,6 @@ use crate::sessions::send_to_host;
 
 /// Balancers may delay a stop by a minute, and the servo by another 30 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3 * 60);
-/// Longer than a reboot, or than agents take to find a new leader.
-const HOST_TIMEOUT: Duration = Duration::from_secs(2 * 60);
 /// Loading a dump rebuilds all indexes.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 
@@ -114,7 +112,7 @@ impl Attempt<'_> {
         }
         if snapshot.dump_of.is_some() {
             let testing = async {
-                let host = self.loader_host().await?;
+                let host = volumes::loader_host(&self.copier.feed.snapshot(), self.app).map_err(io::Error::other)?;
                 self.load(self.copier.read(&snapshot).await?, &host).await
             };
             // It is kept all the same: the cause may be a lack of memory, and a dump can be repaired by hand.
@@ -124,20 +122,6 @@ impl Attempt<'_> {
             drain(self.copier.read(&snapshot).await?).await?;
         }
         Ok(TaskStep::Stored(Box::new(snapshot)))
-    }
-
-    /// Waits for hosts that are down, since a failed test restore stays a problem until the next backup.
-    async fn loader_host(&self) -> io::Result<HostName> {
-        let begun = tokio::time::Instant::now();
-        loop {
-            let state = self.copier.feed.snapshot();
-            let found = volumes::loader_host(&state, self.app);
-            let are_all_up = state.hosts().all(|host| host.state == HostState::Up);
-            if found.is_ok() || are_all_up || begun.elapsed() > HOST_TIMEOUT {
-                return found.map_err(io::Error::other);
-            }
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
     }
 
     fn snapshot_location(&self, state: &State, place: Place, at: Timestamp, format: &str) -> Location {
