@@ -30,9 +30,11 @@ impl Folder {
         self.0.metadata()
     }
 
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (OsString, Metadata)> {
-        let listed = fs::read_dir(path_of(&self.0)).into_iter().flatten().flatten();
-        listed.filter_map(|entry| Some((entry.file_name(), entry.metadata().ok()?)))
+    /// Without those that are deleted meanwhile.
+    pub(crate) fn entries(&self) -> io::Result<impl Iterator<Item = io::Result<(OsString, Metadata)>>> {
+        let describe = |entry: fs::DirEntry| Ok((entry.file_name(), entry.metadata()?));
+        let all = fs::read_dir(path_of(&self.0))?.map(move |entry| entry.and_then(describe));
+        Ok(all.filter(|entry| !matches!(entry, Err(error) if error.kind() == io::ErrorKind::NotFound)))
     }
 
     /// An absolute `path` begins at this folder, too.
@@ -116,9 +118,10 @@ impl Folder {
     }
 
     fn collect(&self, path: &Path, enters: &dyn Fn(&Path) -> bool, walk: &mut Walk) {
-        let mut entries = Vec::from_iter(self.entries().take(walk.entries_left));
-        walk.entries_left -= entries.len();
-        walk.is_incomplete |= walk.entries_left == 0;
+        let listed = self.entries().map_or_else(|error| vec![Err(error)], |all| all.take(walk.entries_left).collect());
+        walk.entries_left = walk.entries_left.saturating_sub(listed.len());
+        walk.is_incomplete |= walk.entries_left == 0 || listed.iter().any(Result::is_err);
+        let mut entries = Vec::from_iter(listed.into_iter().flatten());
         entries.sort_by(|(a, of_a), (b, of_b)| (of_a.is_dir(), a).cmp(&(of_b.is_dir(), b)));
         for (name, metadata) in entries {
             let path = path.join(&name);
@@ -136,7 +139,7 @@ impl Folder {
 
 pub(crate) struct Walk {
     pub(crate) files: Vec<Listed>,
-    /// It has reached a limit, or a folder that cannot be opened.
+    /// It has reached a limit, or something that cannot be read.
     pub(crate) is_incomplete: bool,
     entries_left: usize,
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -85,12 +86,19 @@ impl Writable {
     pub(crate) fn search(&self, root: Option<&Folder>, most_entries: usize) -> Found {
         let mut places = BTreeMap::<PathBuf, Written>::new();
         let enters = |path: &Path| !path.iter().any(|name| is_one_of(name, SKIPPED)) || is_in_uploads(path);
-        let layers = self.layers.iter().filter(|(_, inside)| enters(inside));
-        let opened = layers.filter_map(|(layer, inside)| Some((Folder::open(layer).ok()?, inside)));
-        let walks = Vec::from_iter(opened.map(|(layer, inside)| layer.walk(inside, most_entries, &enters)));
-        let is_incomplete = walks.iter().any(|walk| walk.is_incomplete);
-        let files = walks.into_iter().flat_map(|walk| walk.files);
-        for Listed { path, metadata } in files.filter(|file| self.is_data(file)) {
+        let (mut files, mut is_incomplete) = (Vec::new(), false);
+        for (layer, inside) in self.layers.iter().filter(|(_, inside)| enters(inside)) {
+            match Folder::open(layer).map(|layer| layer.walk(inside, most_entries, &enters)) {
+                Ok(walk) => {
+                    is_incomplete |= walk.is_incomplete;
+                    files.extend(walk.files);
+                }
+                // Without root, or with Docker in a virtual machine, no servo's layer can be read.
+                Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotFound) => {}
+                Err(_) => is_incomplete = true,
+            }
+        }
+        for Listed { path, metadata } in files.into_iter().filter(|file| self.is_data(file)) {
             let path = without_journal_ending(&path);
             let known = path.ancestors().find(|above| places.contains_key(*above));
             let place = known.or_else(|| self.folder_for(&path, root)).unwrap_or(&path);
@@ -152,7 +160,8 @@ impl Writable {
             let in_layer = self.layer_of(path).and_then(|(layer, path)| layer.file(path).ok()?.metadata().ok());
             !is_placeholder && !in_layer.is_some_and(|file| self.has_own_content(&file))
         };
-        let mut entries = whole.entries().take(MOST_SIBLINGS).map(|(name, _)| folder.join(name));
+        let Ok(entries) = whole.entries() else { return Shipped::Files };
+        let mut entries = entries.flatten().take(MOST_SIBLINGS).map(|(name, _)| folder.join(name));
         let shipped = if entries.any(|path| is_code(&path) && is_shipped(&path)) {
             Shipped::Code
         } else if whole.files(folder, MOST_SIBLINGS, &|_| true).iter().any(|file| is_shipped(&file.path)) {
@@ -266,5 +275,14 @@ pub(crate) mod tests {
         let layer = folder_with("app/README.md");
         fs::File::open(layer.path().join("app/README.md")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         assert_eq!(Writable::new(vec![(layer.path().into(), "/".into())], Timestamp(5_000)).search(None, 9).places, []);
+    }
+
+    #[test]
+    fn a_layer_that_cannot_be_opened_or_listed_makes_the_search_incomplete() {
+        let folder = folder_with("file");
+        for (layer, is_incomplete) in [("", false), ("file", true), ("file/below", true)] {
+            let writable = Writable::new(vec![(folder.path().join(layer), "/".into())], Timestamp(0));
+            assert_eq!(writable.search(None, 9).is_incomplete, is_incomplete, "{layer}");
+        }
     }
 }

@@ -86,9 +86,12 @@ impl Shelf {
     /// Copies the data of a stopped container, as far as there is room. Older files never give way to it.
     pub(super) fn keep(&self, record: SetAside, writable: &Writable) -> io::Result<()> {
         let Found { places, is_incomplete } = writable.search(None, MOST_ENTRIES);
+        if places.is_empty() && !is_incomplete {
+            return Ok(());
+        }
         let record = SetAside { is_incomplete, ..record };
         let _alone = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        if (places.is_empty() && !is_incomplete) || self.volumes.join(&record.folder).exists() {
+        if self.volumes.join(&record.folder).exists() {
             return Ok(());
         }
         let stored = self.store(record.clone(), &places, writable);

@@ -143,7 +143,7 @@ pub struct SetAside {
     pub kept: Vec<Written>,
     /// How many files there was no room for, or could not be copied.
     pub lost: u64,
-    /// The servo had more files, or deeper folders, than are searched.
+    /// The servo had more files, or deeper folders, than are searched, or some could not be read.
     pub is_incomplete: bool,
 }
 

@@ -69,10 +69,10 @@ pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
 fn loss(SetAside { servo, lost, is_incomplete, .. }: &SetAside) -> Finding {
     let (bytes, count) = (SetAside::MOST_BYTES, SetAside::MOST_FILES);
     let what = match is_incomplete {
-        true => format!("servo {servo} had more files or deeper folders than are searched, so some were not set aside"),
+        true => format!("some files of servo {servo} were not set aside: they were too many, too deep or unreadable"),
         false => format!("{} of servo {servo} could not be set aside", files(*lost)),
     };
-    let evidence = format!("{what}. A host keeps up to {bytes} in {count} files of an app, if its disk takes them");
+    let evidence = format!("{what}. A host keeps up to {bytes} in {count} files of an app, if it has the space");
     finding(Code::FilesLost, &servo.to_string(), evidence, "They cannot be brought back; use a volume".into())
 }
 
