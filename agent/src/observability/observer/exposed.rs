@@ -17,7 +17,7 @@ const SECRET_NAMES: &str = ".env .env.local .env.production .htpasswd .npmrc cre
 /// Files with these endings are settings if they have one of these names. Pages often load JSON on purpose.
 const SETTINGS_ENDINGS: &str = "cfg conf inc ini properties py toml yaml yml";
 const SETTINGS_NAMES: &str = "application config credentials database db docker-compose parameters secrets settings";
-const SKIPPED: &str = ".git .next .venv __pycache__ install migrations node_modules site-packages test tests vendor";
+const SKIPPED: &str = ".git .next .venv __pycache__ migrations node_modules site-packages test tests vendor";
 /// Also skipped for an app whose folder is the root.
 const SYSTEM: &str = "proc sys usr";
 /// What is in these is often served without the folder's name.
@@ -70,7 +70,9 @@ fn is_private(path: &Path) -> bool {
         has_ending(path, SETTINGS_ENDINGS) && path.file_stem().is_some_and(|stem| is_one_of(stem, SETTINGS_NAMES));
     let is_secret =
         has_ending(path, SECRET_ENDINGS) || path.file_name().is_some_and(|name| is_one_of(name, SECRET_NAMES));
-    is_settings || is_secret || has_ending(path, DUMP_ENDINGS) || (is_database(path) && !path.ends_with("Thumbs.db"))
+    let is_schema = has_ending(path, "sql") && path.iter().any(|name| name == "install");
+    let is_dump = has_ending(path, DUMP_ENDINGS) && !is_schema;
+    is_settings || is_secret || is_dump || (is_database(path) && !path.ends_with("Thumbs.db"))
 }
 
 #[cfg(test)]
@@ -90,7 +92,9 @@ mod tests {
 
     #[test]
     fn neither_the_system_nor_the_schema_of_an_installer_is_private() {
-        for (files, expected) in [("usr/a.db", 1), ("usr/a.db proc/1", 0), ("install/schema.sql", 0)] {
+        for (files, expected) in
+            [("usr/a.db", 1), ("usr/a.db proc/1", 0), ("install/schema.sql", 0), ("install/.env", 1)]
+        {
             assert_eq!(candidates(&Folder::open(folder_with(files).path()).unwrap()).len(), expected, "{files}");
         }
     }

@@ -131,8 +131,7 @@ fn how_to_run_migrations(case: &Case<'_>) -> String {
     let volume = places.find(|place| place.database.is_some()).map(|place| files::how_to_keep(case, place, known));
     let release = case.command(&format!("settings set release={}", quoted(known.unwrap_or("COMMAND"))));
     // A command such as `init-db` may drop the tables first, so it must not run with each release.
-    let once =
-        format!("run the app's command that creates them once: `pontoon exec --app {} -- COMMAND`", case.app.name);
+    let once = format!("create them with the app's own command: `pontoon exec --app {} -- COMMAND`", case.app.name);
     match (volume, known, case.attached.first()) {
         (Some(volume), Some(_), _) => {
             format!("The release command creates tables, but those in a file last only in a volume. {volume}")
