@@ -195,8 +195,10 @@ impl NewApp<'_> {
         // Flask apps have a manage.py too.
         let is_meant = |path: &str| path != "manage.py" || self.packages.contains("django");
         let has = |path: &str| is_meant(path) && (self.files.has_file(path) || self.files.has_folder(path));
-        let script = || crate::node::scripts(self.files).contains_key("migrate").then_some("npm run migrate");
-        crate::migrations::command(&has).or_else(script).map(str::to_owned)
+        // Other runtimes have npm only while they build.
+        let is_node = self.detected.builder.name().starts_with("node");
+        let has_script = is_node && crate::node::scripts(self.files).contains_key("migrate");
+        crate::migrations::command(&has).or(has_script.then_some("npm run migrate")).map(str::to_owned)
     }
 
     /// A release command would migrate a file in a container of its own.

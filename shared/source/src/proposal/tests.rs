@@ -69,3 +69,14 @@ fn an_app_without_a_database_server_migrates_when_it_starts() {
     assert_eq!(start(&[django, ("Procfile", "web: ./serve")]), None);
     assert_eq!(start(&[django, ("pontoon.toml", "[env]\nDATABASE_URL = 'elsewhere'")]), None);
 }
+
+#[test]
+fn only_a_node_app_migrates_with_npm() {
+    let package = ("package.json", r#"{"dependencies": {"pg": "8"}, "scripts": {"start": "a", "migrate": "b"}}"#);
+    let migration = |files: Files| {
+        let files = Inspection::from_files(files);
+        of(&files, &crate::detect(&files, &History::default()).unwrap(), &History::default()).migration
+    };
+    assert_eq!(migration(&[package]).as_deref(), Some("npm run migrate"));
+    assert_eq!(migration(&[package, ("pontoon.toml", "[build]\nruntime = 'python'"), ("app.py", "app = 1")]), None);
+}
