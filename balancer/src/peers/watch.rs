@@ -88,9 +88,9 @@ async fn probe(peer: Arc<Peer>, relays: Relays) {
 async fn try_address(peer: &Peer, relays: &Relays) {
     peer.set_way(Way::Reverse);
     loop {
-        sleep(DIRECT_RETRY).await;
         let can_be_dialled = links::dial_directly(peer, Hello::Ask, relays.credentials()).await.is_ok();
         peer.set_way(if can_be_dialled { Way::Direct } else { Way::Reverse });
+        sleep(DIRECT_RETRY).await;
     }
 }
 
