@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// The pause between two checks is twice as long as the last check took, within these limits. Many checks start a
-/// process, and would otherwise take a core from the clusters that they wait for.
+/// The pause between two checks is twice as long as the last check took, and grows with the wait, within these limits.
+/// Checks would otherwise take a core from the clusters that they wait for.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
@@ -19,7 +19,10 @@ pub fn until<T>(what: &str, limit: Duration, mut check: impl FnMut() -> Result<T
             Err(reason) if begun.elapsed() >= limit => {
                 bail!("waited {:.0?} for: {what}; not yet, because {reason:#}", begun.elapsed())
             }
-            Err(_) => std::thread::sleep((2 * checking.elapsed()).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)),
+            Err(_) => {
+                let pause = (2 * checking.elapsed()).max(begun.elapsed() / 20);
+                std::thread::sleep(pause.clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
+            }
         }
     }
 }

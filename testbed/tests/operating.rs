@@ -1,4 +1,4 @@
-//! The tasks of the fault test's operator without faults, so that each must succeed. The checks look at their effects.
+//! Tasks and faults of the fault test, one at a time, so that each task must succeed. Only the checks judge them.
 
 use anyhow::Result;
 use pontoon_testbed::lab::Site;
@@ -11,12 +11,18 @@ pub const ON_ONE_SERVER: &[Scenario] = scenarios![
     a_database_is_restored_to_a_time,
     a_release_is_rolled_back,
     a_release_is_rolled_back_with_its_data,
+    the_first_release_is_brought_back,
+    a_volume_is_renamed,
     a_password_is_rotated,
     an_image_is_updated,
     a_base_image_is_renewed,
-    the_only_server_loses_power
+    the_only_server_loses_power_after_a_restore
 ];
-pub const WITH_A_HOME: &[Scenario] = scenarios![a_site_is_drilled];
+pub const WITH_A_HOME: &[Scenario] = scenarios![
+    a_site_is_drilled,
+    the_site_of_the_volume_returns_with_an_older_disk,
+    the_site_of_the_volume_is_lost_with_a_fast_clock
+];
 
 fn an_app_and_its_database_return_from_the_trash(world: &World) -> Result<()> {
     world.operate(Task::Trash)
@@ -38,6 +44,14 @@ fn a_release_is_rolled_back_with_its_data(world: &World) -> Result<()> {
     world.operate(Task::RollBackWithData)
 }
 
+fn the_first_release_is_brought_back(world: &World) -> Result<()> {
+    world.operate(Task::RollBackToFirst)
+}
+
+fn a_volume_is_renamed(world: &World) -> Result<()> {
+    world.operate(Task::RenameVolume)
+}
+
 fn a_password_is_rotated(world: &World) -> Result<()> {
     world.operate(Task::Rotate)
 }
@@ -54,7 +68,26 @@ fn a_site_is_drilled(world: &World) -> Result<()> {
     world.operate(Task::Drill)
 }
 
-fn the_only_server_loses_power(world: &World) -> Result<()> {
+fn the_only_server_loses_power_after_a_restore(world: &World) -> Result<()> {
+    world.operate(Task::RestoreDatabase)?;
     world.lab.machines.power_off(&[Site::A])?;
     world.lab.machines.power_on(&[Site::A])
+}
+
+fn the_site_of_the_volume_returns_with_an_older_disk(world: &World) -> Result<()> {
+    let (site, _) = world.journal.sites()?;
+    world.power_off_with_older_disk(site)?;
+    world.lab.machines.power_on(&[site])
+}
+
+fn the_site_of_the_volume_is_lost_with_a_fast_clock(world: &World) -> Result<()> {
+    let (journal, machines) = (&world.journal, &world.lab.machines);
+    let (site, replica) = journal.sites()?;
+    world.lab.move_leader(replica)?;
+    world.set_clock(site, 40)?;
+    journal.until_updated()?;
+    machines.power_off(&[site])?;
+    journal.until_left(site)?;
+    machines.power_on(&[site])?;
+    world.set_clock(site, 0)
 }

@@ -6,21 +6,24 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 use pontoon_testbed::cluster::PATIENCE;
-use pontoon_testbed::lab::{Journal, Options, Role, Site};
+use pontoon_testbed::lab::{Journal, Role, Site};
 use pontoon_testbed::world::{Scenario, World};
-use pontoon_testbed::{scenarios, skip, until};
+use pontoon_testbed::{scenarios, until};
 
-pub const WITH_A_HOME: &[Scenario] =
-    scenarios![a_short_cut_loses_no_write, protect_makes_the_failover_automatic_and_waits_until_it_is];
+pub const WITH_A_HOME: &[Scenario] = scenarios![
+    a_short_cut_loses_no_write,
+    protect_makes_the_failover_automatic_and_waits_until_it_is,
+    the_app_leaves_a_site_that_is_killed_or_cut_off_and_never_runs_twice,
+    the_lease_ends_without_the_agent_and_a_flapping_link_never_gives_two_writers,
+    full_disks_and_a_blackout_leave_a_usable_replica
+];
+pub const IN_THREE_SITES: &[Scenario] =
+    scenarios![the_app_keeps_serving_without_its_replica_or_the_controllers_and_moves_without_loss];
 
 /// Longer than a lease.
 const OUTAGE: Duration = Duration::from_secs(30);
 /// Well below a restart after a lost lease, and loose enough for a busy machine.
 const SHORT_PAUSE: Duration = Duration::from_secs(5);
-
-fn in_lab(options: Options, test: impl FnOnce(&Journal) -> Result<()>) -> Result<()> {
-    if skip::lab_or_skip("replicas of volumes") { Journal::run(options, test) } else { Ok(()) }
-}
 
 /// Causes a fault of the site with the volume, and ends it once the app runs elsewhere.
 fn fail_over(
@@ -39,113 +42,114 @@ fn fail_over(
     Ok(())
 }
 
-#[test]
-fn the_app_leaves_a_site_that_is_killed_or_cut_off_and_never_runs_twice() -> Result<()> {
-    in_lab(Options::default(), |journal| {
-        let (lab, machines) = (&journal.lab, &journal.lab.machines);
-        lab.move_leader(journal.sites()?.0)?;
-        fail_over(journal, "a power cut", |site| machines.power_off(&[site]), |site| machines.power_on(&[site]))?;
-        let status = lab.run(&["status"])?.stdout;
-        ensure!(status.contains("lacks what it wrote between") && status.contains("has the newer files"), "{status}");
+fn the_app_leaves_a_site_that_is_killed_or_cut_off_and_never_runs_twice(world: &World) -> Result<()> {
+    let journal = &world.journal;
+    journal.until_updated()?;
+    let (lab, machines) = (&journal.lab, &journal.lab.machines);
+    lab.move_leader(journal.sites()?.0)?;
+    fail_over(journal, "a power cut", |site| machines.power_off(&[site]), |site| machines.power_on(&[site]))?;
+    let status = lab.run(&["status"])?.stdout;
+    ensure!(status.contains("lacks what it wrote between") && status.contains("has the newer files"), "{status}");
 
-        journal.until_updated()?;
-        lab.move_leader(journal.sites()?.0)?;
-        let heal = |_| {
-            sleep(Duration::from_secs(90));
-            lab.heal()
-        };
-        fail_over(journal, "a partition", |site| lab.cut_off(site), heal)
-    })
+    journal.until_updated()?;
+    lab.move_leader(journal.sites()?.0)?;
+    let heal = |_| {
+        sleep(Duration::from_secs(90));
+        lab.heal()
+    };
+    fail_over(journal, "a partition", |site| lab.cut_off(site), heal)
 }
 
 fn a_short_cut_loses_no_write(world: &World) -> Result<()> {
     let journal = &world.journal;
     let lab = &journal.lab;
+    journal.until_updated()?;
     lab.move_leader(journal.sites()?.1)?;
+    let newest_loss = || anyhow::Ok(journal.data()?.leftovers.iter().filter_map(|one| one.has_writes_after).max());
+    let earlier = newest_loss()?;
     let (lost, status) = (journal.fail_over_by_short_cut()?, lab.run(&["status"])?.stdout);
-    ensure!(lost.is_zero() && !status.contains("lacks what it wrote"), "lost the writes of {lost:?}: {status}");
+    let is_reported = newest_loss()? > earlier || (earlier.is_none() && status.contains("lacks what it wrote"));
+    ensure!(lost.is_zero() && !is_reported, "lost the writes of {lost:?}: {status}");
     Ok(())
 }
 
-#[test]
-fn the_lease_ends_without_the_agent_and_a_flapping_link_never_gives_two_writers() -> Result<()> {
-    in_lab(Options::default(), |journal| {
-        let lab = &journal.lab;
-        let signal = |signal| move |site| lab.signal(site, Role::Agent, signal);
-        fail_over(journal, "a paused agent", signal(Signal::SIGSTOP), signal(Signal::SIGCONT))?;
-        journal.until_updated()?;
-        let (site, _) = journal.sites()?;
-        for seconds in [2, 6, 11, 4, 15] {
-            lab.cut_off(site)?;
-            sleep(Duration::from_secs(seconds));
-            lab.heal()?;
-            sleep(Duration::from_secs(3));
-        }
-        lab.until_hosts_up()?;
-        until("the failover to end", PATIENCE, || {
-            let data = journal.data()?;
-            ensure!(data.task.is_none(), "{data:?}");
+fn the_lease_ends_without_the_agent_and_a_flapping_link_never_gives_two_writers(world: &World) -> Result<()> {
+    let journal = &world.journal;
+    journal.until_updated()?;
+    let lab = &journal.lab;
+    let signal = |signal| move |site| lab.signal(site, Role::Agent, signal);
+    fail_over(journal, "a paused agent", signal(Signal::SIGSTOP), signal(Signal::SIGCONT))?;
+    journal.until_updated()?;
+    let (site, _) = journal.sites()?;
+    for seconds in [2, 6, 11, 4, 15] {
+        lab.cut_off(site)?;
+        sleep(Duration::from_secs(seconds));
+        lab.heal()?;
+        sleep(Duration::from_secs(3));
+    }
+    lab.until_hosts_up()?;
+    until("the failover to end", PATIENCE, || {
+        let data = journal.data()?;
+        ensure!(data.task.is_none(), "{data:?}");
+        Ok(())
+    })?;
+    journal.check().map(drop)
+}
+
+fn the_app_keeps_serving_without_its_replica_or_the_controllers_and_moves_without_loss(world: &World) -> Result<()> {
+    let journal = &world.journal;
+    journal.until_updated()?;
+    let (lab, (own, replica), begun) = (&journal.lab, journal.sites()?, Instant::now());
+    lab.machines.power_off(&[replica])?;
+    sleep(OUTAGE);
+    lab.machines.power_on(&[replica])?;
+    lab.until_hosts_up()?;
+    Site::THREE.into_iter().try_for_each(|site| lab.stop_role(site, Role::Controller))?;
+    lab.signal(own, Role::Agent, Signal::SIGKILL)?;
+    lab.signal(replica, Role::Agent, Signal::SIGKILL)?;
+    sleep(OUTAGE);
+    Site::THREE.into_iter().try_for_each(|site| lab.start_role(site, Role::Controller))?;
+    lab.until_hosts_up()?;
+    let pause = journal.longest_pause(begun);
+    ensure!(pause < SHORT_PAUSE && journal.sites()?.0 == own, "the app paused for {pause:?}");
+
+    let moved = lab.ok(&["volume", "failover", "--app", Journal::NAME])?;
+    ensure!(moved.contains("No write was lost") && journal.check()?.is_zero(), "{moved}");
+    lab.ok(&["volume", "move", "--app", Journal::NAME])?;
+    ensure!(journal.check()?.is_zero());
+    Ok(())
+}
+
+fn full_disks_and_a_blackout_leave_a_usable_replica(world: &World) -> Result<()> {
+    let journal = &world.journal;
+    journal.until_updated()?;
+    let (lab, machines, (own, replica)) = (&journal.lab, &journal.lab.machines, journal.sites()?);
+    for site in [replica, own] {
+        let known = journal.data()?.replica.and_then(|replica| replica.error);
+        machines.disk(site)?.fill()?;
+        until("the update to fail", 2 * PATIENCE, || {
+            sleep(Duration::from_millis(500));
+            let error = journal.data()?.replica.and_then(|replica| replica.error);
+            ensure!(error != known && error.as_ref().is_some_and(|why| why.contains("space")), "{error:?}");
             Ok(())
         })?;
-        journal.check().map(drop)
-    })
-}
+        machines.disk(site)?.make_room()?;
+    }
+    journal.until_updated()?;
+    ensure!(journal.check()?.is_zero());
 
-#[test]
-fn the_app_keeps_serving_without_its_replica_or_the_controllers_and_moves_without_loss() -> Result<()> {
-    in_lab(Options::default(), |journal| {
-        let (lab, (own, replica), begun) = (&journal.lab, journal.sites()?, Instant::now());
-        lab.machines.power_off(&[replica])?;
-        sleep(OUTAGE);
-        lab.machines.power_on(&[replica])?;
-        lab.until_hosts_up()?;
-        Site::THREE.into_iter().try_for_each(|site| lab.stop_role(site, Role::Controller))?;
-        lab.signal(own, Role::Agent, Signal::SIGKILL)?;
-        lab.signal(replica, Role::Agent, Signal::SIGKILL)?;
-        sleep(OUTAGE);
-        Site::THREE.into_iter().try_for_each(|site| lab.start_role(site, Role::Controller))?;
-        lab.until_hosts_up()?;
-        let pause = journal.longest_pause(begun);
-        ensure!(pause < SHORT_PAUSE && journal.sites()?.0 == own, "the app paused for {pause:?}");
-
-        let moved = lab.ok(&["volume", "failover", "--app", Journal::NAME])?;
-        ensure!(moved.contains("No write was lost") && journal.check()?.is_zero(), "{moved}");
-        lab.ok(&["volume", "move", "--app", Journal::NAME])?;
-        ensure!(journal.check()?.is_zero());
-        Ok(())
-    })
-}
-
-#[test]
-fn full_disks_and_a_blackout_leave_a_usable_replica() -> Result<()> {
-    in_lab(Options::default(), |journal| {
-        let (lab, machines, (own, replica)) = (&journal.lab, &journal.lab.machines, journal.sites()?);
-        for site in [replica, own] {
-            let known = journal.data()?.replica.and_then(|replica| replica.error);
-            machines.disk(site)?.fill()?;
-            until("the update to fail", 2 * PATIENCE, || {
-                sleep(Duration::from_millis(500));
-                let error = journal.data()?.replica.and_then(|replica| replica.error);
-                ensure!(error != known && error.as_ref().is_some_and(|why| why.contains("space")), "{error:?}");
-                Ok(())
-            })?;
-            machines.disk(site)?.make_room()?;
-        }
-        journal.until_updated()?;
-        ensure!(journal.check()?.is_zero());
-
-        machines.power_off(&Site::THREE)?;
-        machines.power_on(&own.others())?;
-        journal.until_left(own)?;
-        machines.power_on(&[own])?;
-        lab.until_hosts_up()?;
-        journal.check().map(drop)
-    })
+    machines.power_off(&Site::THREE)?;
+    machines.power_on(&own.others())?;
+    journal.until_left(own)?;
+    machines.power_on(&[own])?;
+    lab.until_hosts_up()?;
+    journal.check().map(drop)
 }
 
 fn protect_makes_the_failover_automatic_and_waits_until_it_is(world: &World) -> Result<()> {
     let journal = &world.journal;
     let lab = &journal.lab;
+    journal.until_updated()?;
     lab.ok(&["volume", "replicas", "2", "--failover", "manual", "--app", Journal::NAME])?;
     let protected = lab.run(&["protect", Journal::NAME, "--yes"])?;
     ensure!(protected.stderr.contains("gets automatic failover to its replica"), "{protected:?}");

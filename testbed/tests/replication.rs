@@ -17,8 +17,18 @@ pub const IN_THREE_SITES: &[Scenario] = scenarios![
     a_primary_that_crashes_without_controllers_starts_again,
     a_leader_that_can_dial_but_not_be_dialled_does_not_stop_the_database,
     apps_open_connections_while_all_agents_and_controllers_are_stopped,
-    a_rotation_keeps_replication_and_fails_if_the_roles_cannot_be_updated
+    a_rotation_keeps_replication_and_fails_if_the_roles_cannot_be_updated,
+    sites_fail_with_and_without_the_raft_leader,
+    one_way_cuts_lose_nothing,
+    agents_and_servers_are_paused_and_killed,
+    the_database_serves_without_controllers,
+    a_lagging_standby_is_not_promoted,
+    a_second_site_fails_during_promotion_and_rewind,
+    full_disks_lose_nothing,
+    the_service_waits_for_a_second_member_and_returns_after_a_blackout,
+    a_stale_standby_is_not_promoted_and_the_members_change_under_load
 ];
+pub const WITH_A_HOME: &[Scenario] = scenarios![two_members_lose_no_commit_when_either_site_fails];
 
 /// Well below a failover, and loose enough for a busy machine. `benches` measures the real pauses.
 const SHORT_PAUSE: Duration = Duration::from_secs(7);
@@ -67,37 +77,29 @@ fn no_commit_is_lost_in_a_site_loss_a_cut_and_a_switchover(world: &World) -> Res
     switch_over(database, Fault::Restart)
 }
 
-#[test]
-fn sites_fail_with_and_without_the_raft_leader() -> Result<()> {
-    replicated(|database| {
-        fail_over(database, &[Fault::PowerOff(Primary, Elsewhere), Fault::CutOff(Primary, InThatSite)])?;
-        keep_serving(database, &[Fault::PowerOff(Standby, InThatSite), Fault::CutOff(Standby, Elsewhere)])
-    })
+fn sites_fail_with_and_without_the_raft_leader(world: &World) -> Result<()> {
+    let database = &world.database;
+    fail_over(database, &[Fault::PowerOff(Primary, Elsewhere), Fault::CutOff(Primary, InThatSite)])?;
+    keep_serving(database, &[Fault::PowerOff(Standby, InThatSite), Fault::CutOff(Standby, Elsewhere)])
 }
 
-#[test]
-fn one_way_cuts_lose_nothing() -> Result<()> {
-    replicated(|database| {
-        fail_over(database, &[Fault::DropPacketsFromPrimary, Fault::DropPacketsToPrimary])?;
-        survive(database, &[Fault::DropPacketsToStandby, Fault::DropConnectionsToPrimary(Elsewhere)]).map(drop)
-    })
+fn one_way_cuts_lose_nothing(world: &World) -> Result<()> {
+    let database = &world.database;
+    fail_over(database, &[Fault::DropPacketsFromPrimary, Fault::DropPacketsToPrimary])?;
+    survive(database, &[Fault::DropPacketsToStandby, Fault::DropConnectionsToPrimary(Elsewhere)]).map(drop)
 }
 
-#[test]
-fn agents_and_servers_are_paused_and_killed() -> Result<()> {
-    replicated(|database| {
-        fail_over(database, &[Fault::PauseAgent(Primary)])?;
-        keep_serving(database, &[Fault::PauseAgent(Standby), Fault::KillServer(Standby)])?;
-        survive(database, &[Fault::KillAgent(Primary), Fault::KillServer(Primary)]).map(drop)
-    })
+fn agents_and_servers_are_paused_and_killed(world: &World) -> Result<()> {
+    let database = &world.database;
+    fail_over(database, &[Fault::PauseAgent(Primary)])?;
+    keep_serving(database, &[Fault::PauseAgent(Standby), Fault::KillServer(Standby)])?;
+    survive(database, &[Fault::KillAgent(Primary), Fault::KillServer(Primary)]).map(drop)
 }
 
-#[test]
-fn the_database_serves_without_controllers() -> Result<()> {
-    replicated(|database| {
-        keep_serving(database, &[Fault::StopControllers])?;
-        survive(database, &[Fault::CutFromControllers, Fault::PauseLeaderAndPowerOff]).map(drop)
-    })
+fn the_database_serves_without_controllers(world: &World) -> Result<()> {
+    let database = &world.database;
+    keep_serving(database, &[Fault::StopControllers])?;
+    survive(database, &[Fault::CutFromControllers, Fault::PauseLeaderAndPowerOff]).map(drop)
 }
 
 fn a_primary_that_crashes_without_controllers_starts_again(world: &World) -> Result<()> {
@@ -160,24 +162,22 @@ fn apps_open_connections_while_all_agents_and_controllers_are_stopped(world: &Wo
     database.check()
 }
 
-#[test]
-fn a_lagging_standby_is_not_promoted() -> Result<()> {
-    replicated(|database| fail_over(database, &[Fault::LaggingStandby; 2]))
+fn a_lagging_standby_is_not_promoted(world: &World) -> Result<()> {
+    let database = &world.database;
+    fail_over(database, &[Fault::LaggingStandby; 2])
 }
 
-#[test]
-fn a_second_site_fails_during_promotion_and_rewind() -> Result<()> {
+fn a_second_site_fails_during_promotion_and_rewind(world: &World) -> Result<()> {
+    let database = &world.database;
     let faults =
         [Fault::PowerOffDuringPromotion, Fault::PowerOffDuringRewind(Standby), Fault::PowerOffDuringRewind(Primary)];
-    replicated(|database| survive(database, &faults).map(drop))
+    survive(database, &faults).map(drop)
 }
 
-#[test]
-fn full_disks_lose_nothing() -> Result<()> {
-    replicated(|database| {
-        keep_serving(database, &[Fault::FullDisk(Standby)])?;
-        fail_over(database, &[Fault::FullDisk(Primary)])
-    })
+fn full_disks_lose_nothing(world: &World) -> Result<()> {
+    let database = &world.database;
+    keep_serving(database, &[Fault::FullDisk(Standby)])?;
+    fail_over(database, &[Fault::FullDisk(Primary)])
 }
 
 fn a_wiped_member_does_not_count_until_it_has_caught_up(world: &World) -> Result<()> {
@@ -187,9 +187,9 @@ fn a_wiped_member_does_not_count_until_it_has_caught_up(world: &World) -> Result
     survive(database, &[Fault::WipeWhileOtherLags]).map(drop)
 }
 
-#[test]
-fn the_service_waits_for_a_second_member_and_returns_after_a_blackout() -> Result<()> {
-    replicated(|database| survive(database, &[Fault::OneMemberLeft, Fault::PowerOffEverything]).map(drop))
+fn the_service_waits_for_a_second_member_and_returns_after_a_blackout(world: &World) -> Result<()> {
+    let database = &world.database;
+    survive(database, &[Fault::OneMemberLeft, Fault::PowerOffEverything]).map(drop)
 }
 
 #[test]
@@ -382,65 +382,61 @@ fn forcing_a_lagging_standby_loses_commits() -> Result<()> {
 }
 
 /// `PONTOON_FAULT_ROUNDS` repeats its faults.
-#[test]
-fn two_members_lose_no_commit_when_either_site_fails() -> Result<()> {
+fn two_members_lose_no_commit_when_either_site_fails(world: &World) -> Result<()> {
+    let database = &world.database;
     let rounds = std::env::var("PONTOON_FAULT_ROUNDS").map_or(Ok(1), |text| text.parse())?;
-    in_lab(Options::default(), 2, |database| {
-        for round in 0..rounds {
-            let [one, other] = if round % 2 == 0 { [InThatSite, Elsewhere] } else { [Elsewhere, InThatSite] };
-            fail_over(database, &[Fault::PowerOff(Primary, one), Fault::CutOff(Primary, other)])?;
-            let outcomes = survive(database, &[Fault::PowerOff(Standby, other), Fault::CutOff(Standby, one)])?;
-            ensure!(outcomes.iter().all(|outcome| !outcome.has_new_primary), "{outcomes:?}");
-        }
-        switch_over(database, Fault::Restart)
-    })
+    for round in 0..rounds {
+        let [one, other] = if round % 2 == 0 { [InThatSite, Elsewhere] } else { [Elsewhere, InThatSite] };
+        fail_over(database, &[Fault::PowerOff(Primary, one), Fault::CutOff(Primary, other)])?;
+        let outcomes = survive(database, &[Fault::PowerOff(Standby, other), Fault::CutOff(Standby, one)])?;
+        ensure!(outcomes.iter().all(|outcome| !outcome.has_new_primary), "{outcomes:?}");
+    }
+    switch_over(database, Fault::Restart)
 }
 
-#[test]
-fn a_stale_standby_is_not_promoted_and_the_members_change_under_load() -> Result<()> {
-    in_lab(Options::default(), 3, |database| {
-        let lab = &database.lab;
-        let set = |more: &[&str]| lab.ok(&[&["db", "replicas", Database::NAME], more].concat());
-        let members = || {
-            let replication = database.until_healthy()?;
-            let primary = replication.primary()?;
-            anyhow::Ok((
-                primary,
-                replication.members.iter().map(|one| one.host).find(|site| *site != primary).context("no standby")?,
-            ))
-        };
-        set(&["2"])?;
-        let (primary, standby) = members()?;
-        database.take_down_member(standby)?;
-        until("the warning", PATIENCE, || {
-            let status = lab.run(&["status"])?.stdout;
-            ensure!(status.contains("only one copy"), "{status}");
-            Ok(())
-        })?;
-        database.ledger.until_commit(PATIENCE)?;
-        database.take_down_member(primary)?;
-        lab.start_role(standby, Role::Agent)?;
-        database.ensure_no_commits()?;
-        lab.start_role(primary, Role::Agent)?;
-        members()?;
+fn a_stale_standby_is_not_promoted_and_the_members_change_under_load(world: &World) -> Result<()> {
+    let database = &world.database;
+    let lab = &database.lab;
+    let set = |more: &[&str]| lab.ok(&[&["db", "replicas", Database::NAME], more].concat());
+    let members = || {
+        let replication = database.until_healthy()?;
+        let primary = replication.primary()?;
+        anyhow::Ok((
+            primary,
+            replication.members.iter().map(|one| one.host).find(|site| *site != primary).context("no standby")?,
+        ))
+    };
+    set(&["2"])?;
+    let (primary, standby) = members()?;
+    database.take_down_member(standby)?;
+    until("the warning", PATIENCE, || {
+        let status = lab.run(&["status"])?.stdout;
+        ensure!(status.contains("only one copy"), "{status}");
+        Ok(())
+    })?;
+    database.ledger.until_commit(PATIENCE)?;
+    database.take_down_member(primary)?;
+    lab.start_role(standby, Role::Agent)?;
+    database.ensure_no_commits()?;
+    lab.start_role(primary, Role::Agent)?;
+    members()?;
 
-        set(&["2", "--strict"])?;
-        let (_, standby) = members()?;
-        database.take_down_member(standby)?;
-        database.ensure_no_commits()?;
-        until("the way out", PATIENCE, || {
-            let status = lab.run(&["status"])?.stdout;
-            ensure!(status.contains("in strict mode, commits wait"), "{status}");
-            Ok(())
-        })?;
-        ensure!(set(&["2"])?.contains("one copy"));
-        database.ledger.until_commit(PATIENCE)?;
-        lab.start_role(standby, Role::Agent)?;
-        members()?;
-        set(&["3"])?;
-        ensure!(database.until_healthy()?.members.len() == 3);
-        database.check()
-    })
+    set(&["2", "--strict"])?;
+    let (_, standby) = members()?;
+    database.take_down_member(standby)?;
+    database.ensure_no_commits()?;
+    until("the way out", PATIENCE, || {
+        let status = lab.run(&["status"])?.stdout;
+        ensure!(status.contains("in strict mode, commits wait"), "{status}");
+        Ok(())
+    })?;
+    ensure!(set(&["2"])?.contains("one copy"));
+    database.ledger.until_commit(PATIENCE)?;
+    lab.start_role(standby, Role::Agent)?;
+    members()?;
+    set(&["3"])?;
+    ensure!(database.until_healthy()?.members.len() == 3);
+    database.check()
 }
 
 #[test]

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::str::FromStr;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail};
+use pontoon_testbed::lab::images::Engine;
 use pontoon_testbed::lab::{Bucket, Site};
 use pontoon_testbed::skip;
 use pontoon_testbed::world::{Scenario, Settings, run_scenarios};
@@ -13,39 +14,87 @@ use rand::seq::SliceRandom;
 
 use crate::{operating, replica, replication};
 
-const ONE_SERVER: &[&[Scenario]] = &[operating::ON_ONE_SERVER];
-const WITH_A_HOME: &[&[Scenario]] = &[operating::WITH_A_HOME, replica::WITH_A_HOME];
-const THREE_SITES: &[&[Scenario]] = &[replication::IN_THREE_SITES];
+struct Cluster {
+    name: &'static str,
+    scenarios: &'static [&'static [Scenario]],
+    shape: fn(Settings) -> Settings,
+}
+
+const ONE_SERVER: Cluster = Cluster {
+    name: "one-server",
+    scenarios: &[operating::ON_ONE_SERVER],
+    shape: |usual| Settings { sites: 1, replicas: 1, engine: Engine::Newest, ..usual },
+};
+const WITH_A_HOME: Cluster = Cluster {
+    name: "with-a-home",
+    scenarios: &[operating::WITH_A_HOME, replica::WITH_A_HOME, replication::WITH_A_HOME],
+    shape: |usual| Settings { home: Some(Site::C), replicas: 2, ..usual },
+};
+const THREE_SITES: Cluster = Cluster {
+    name: "three-sites",
+    scenarios: &[replication::IN_THREE_SITES, replica::IN_THREE_SITES],
+    shape: |usual| usual,
+};
 
 #[test]
 fn one_server() -> Result<()> {
-    run("one-server", ONE_SERVER, |usual| Settings { sites: 1, replicas: 1, ..usual })
+    ONE_SERVER.run_part(1, 1)
 }
 
 #[test]
-fn two_servers_and_a_home() -> Result<()> {
-    run("with-a-home", WITH_A_HOME, |usual| Settings { home: Some(Site::C), replicas: 2, ..usual })
+fn two_servers_and_a_home_1() -> Result<()> {
+    WITH_A_HOME.run_part(1, 2)
 }
 
 #[test]
-fn three_sites() -> Result<()> {
-    run("three-sites", THREE_SITES, |usual| usual)
+fn two_servers_and_a_home_2() -> Result<()> {
+    WITH_A_HOME.run_part(2, 2)
 }
 
-fn run(name: &str, own: &[&[Scenario]], shape: fn(Settings) -> Settings) -> Result<()> {
-    let Some(usual) = settings(&format!("scenarios/{name}")) else { return Ok(()) };
-    let (mut chosen, seed) = (own.concat(), variable("PONTOON_SCENARIO_SEED")?.unwrap_or(1));
-    chosen.shuffle(&mut StdRng::seed_from_u64(seed));
-    if let Some(only) = variable::<String>("PONTOON_SCENARIOS")? {
-        let all = [ONE_SERVER, WITH_A_HOME, THREE_SITES].concat().concat();
-        let all = Vec::from_iter(all.iter().map(|scenario| scenario.name));
-        ensure!(
-            only.split(',').all(|name| all.contains(&name)),
-            "not all of {only} are scenarios; these are: {all:#?}"
-        );
-        chosen = only.split(',').filter_map(|name| chosen.iter().find(|one| one.name == name).copied()).collect();
+#[test]
+fn three_sites_1() -> Result<()> {
+    THREE_SITES.run_part(1, 3)
+}
+
+#[test]
+fn three_sites_2() -> Result<()> {
+    THREE_SITES.run_part(2, 3)
+}
+
+#[test]
+fn three_sites_3() -> Result<()> {
+    THREE_SITES.run_part(3, 3)
+}
+
+impl Cluster {
+    /// A part is as much as one run of CI has time for. The first one runs all that are chosen by name.
+    fn run_part(&self, part: usize, parts: usize) -> Result<()> {
+        let Some(usual) = settings(&format!("scenarios/{}-{part}", self.name)) else { return Ok(()) };
+        let seed = variable("PONTOON_SCENARIO_SEED")?.unwrap_or(1);
+        let chosen = match variable::<String>("PONTOON_SCENARIOS")? {
+            Some(names) if part == 1 => self.named(&names)?,
+            Some(_) => Vec::new(),
+            None => self.shuffled(seed).into_iter().skip(part - 1).step_by(parts).collect(),
+        };
+        run_scenarios(&(self.shape)(Settings { seed, ..usual }), &chosen)
     }
-    run_scenarios(&shape(Settings { seed, ..usual }), &chosen)
+
+    fn shuffled(&self, seed: u64) -> Vec<Scenario> {
+        let mut all = self.scenarios.concat();
+        all.shuffle(&mut StdRng::seed_from_u64(seed));
+        all
+    }
+
+    /// Leaves out those of other clusters.
+    fn named(&self, names: &str) -> Result<Vec<Scenario>> {
+        let all = [ONE_SERVER, WITH_A_HOME, THREE_SITES].into_iter().flat_map(|cluster| cluster.scenarios.concat());
+        let all = Vec::from_iter(all.map(|scenario| scenario.name));
+        if let Some(unknown) = names.split(',').find(|name| !all.contains(name)) {
+            bail!("there is no scenario {unknown:?}; choose from {all:#?}");
+        }
+        let own = self.scenarios.concat();
+        Ok(names.split(',').filter_map(|name| own.iter().find(|one| one.name == name).copied()).collect())
+    }
 }
 
 /// Of three sites. `None` if this machine has no lab.
@@ -54,6 +103,7 @@ pub fn settings(folder: &str) -> Option<Settings> {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(folder);
     can_run.then_some(Settings {
         sites: 3,
+        engine: Engine::Stable,
         home: None,
         replicas: 3,
         ledger_moves: false,

@@ -42,9 +42,13 @@ impl Api {
 
     /// The answer of the first controller that has one.
     pub fn send<T: DeserializeOwned>(&self, call: impl Into<Request>) -> Result<T> {
+        self.send_among(&Site::FIVE, call)
+    }
+
+    pub(super) fn send_among<T: DeserializeOwned>(&self, allowed: &[Site], call: impl Into<Request>) -> Result<T> {
         let call: Request = call.into();
         let (sites, mut last) = (self.order.lock().unwrap().clone(), anyhow!("there is no controller"));
-        for site in sites {
+        for site in sites.into_iter().filter(|site| allowed.contains(site)) {
             match self.send_to(site, call.clone()) {
                 Ok(answer) => return Ok(answer),
                 Err(error) => last = error,

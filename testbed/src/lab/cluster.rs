@@ -10,9 +10,12 @@ use std::sync::Mutex;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
 use pontoon_api::apps::servos::Servo;
+use pontoon_api::endpoint::client::Request;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::images::Engine;
 use super::machines::in_parallel;
 use super::{Api, Bucket, Hardware, Home, Machines, Site, images};
 use crate::cluster::{Output, PATIENCE, output_of};
@@ -33,6 +36,7 @@ const LOG_LINES: usize = 60;
 pub struct Options {
     /// Folders of the recipes and Procfile apps that will run. Machines have their run images, and cannot build others.
     pub sources: Vec<PathBuf>,
+    pub engine: Engine,
     /// Whether there are five sites with a controller each, and not three.
     pub five_sites: bool,
     /// Only this many of those sites.
@@ -89,6 +93,8 @@ pub struct Lab {
     controllers: Vec<Site>,
     settable_clocks: bool,
     token: String,
+    /// From when the cluster exists.
+    api: Option<Api>,
     /// The client avoids this site's controller.
     avoided: Mutex<Option<Site>>,
     /// Has the binary and the client's files.
@@ -105,7 +111,7 @@ impl Lab {
         // A build may replace the original while machines reboot.
         let (original, program) = (binary::pontoon()?, folder.path().join("pontoon"));
         fs::hard_link(&original, &program).or_else(|_| fs::copy(&original, &program).map(drop))?;
-        let (image, share) = (images::machine()?, folder.path().join("share"));
+        let (image, share) = (options.engine.machine()?, folder.path().join("share"));
         fs::create_dir(&share)?;
         let volumes = vec![
             format!("{}:/usr/bin/pontoon:ro", program.display()),
@@ -130,21 +136,22 @@ impl Lab {
             let copy = "[ ! -e /share/installed ] || cp /share/installed /opt/pontoon";
             machines.on(site, &format!("{copy}; {} echo +0 >{CLOCK}", Role::ALL.map(link).concat())).map(drop)
         })?;
+        in_parallel(machines.sites(), |site| options.engine.start(&machines, site))?;
         let (settable_clocks, avoided) = (options.settable_clocks, Mutex::default());
-        let mut lab = Self { machines, controllers, settable_clocks, token: String::new(), avoided, folder };
+        let mut lab = Self { machines, controllers, settable_clocks, token: String::new(), api: None, avoided, folder };
         lab.create_cluster().inspect_err(|_| lab.print_logs())?;
         Ok(lab)
     }
 
     fn create_cluster(&mut self) -> Result<()> {
         let machines = &self.machines;
-        in_parallel(machines.sites(), |site| machines.start_program(site, "docker", "sh /lab/dockerd.sh"))?;
         let init =
             format!("{} controller init --site site-a --base-domain lab.test -o json", binary_of(Role::Controller));
         let init = machines.on(Site::A, &init)?;
         self.token = serde_json::from_str::<Value>(&init)?["token"].as_str().context("no admin token")?.to_owned();
         let authority = machines.on(Site::A, "cat /var/lib/pontoon/controller/tls/ca.pem")?;
         fs::write(self.folder.path().join("ca.pem"), authority)?;
+        self.api = Some(self.api()?);
         self.start_first_controller()?;
         self.join_others()
     }
@@ -316,6 +323,11 @@ impl Lab {
     /// A client for frequent calls, which starts no process.
     pub fn api(&self) -> Result<Api> {
         self.api_with(&self.token)
+    }
+
+    /// Asks the controllers that [`Lab::run`] would. Polling with the CLI takes a quarter of a core from the cluster.
+    pub(crate) fn ask<T: DeserializeOwned>(&self, call: impl Into<Request>) -> Result<T> {
+        self.api.as_ref().context("there is no cluster yet")?.send_among(&self.reachable_controllers(), call)
     }
 
     pub fn api_with(&self, token: &str) -> Result<Api> {

@@ -6,12 +6,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use pontoon_api::apps::servos::Servo;
+use pontoon_api::call;
 use pontoon_api::states::ServoState;
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::cluster::print_log;
 use super::ledger::{self, Job, Ledger, Url};
 use super::{Lab, Options, Site, images};
+use crate::api::parsed;
 use crate::cluster::PATIENCE;
 use crate::until;
 
@@ -114,7 +117,7 @@ impl Database {
 
     /// Tells the clients where the app's servos are now.
     pub fn find_apps(&self) -> Result<()> {
-        let servos: Vec<Servo> = serde_json::from_value(self.lab.json(&["ps", "--app", "ledger"])?)?;
+        let servos: Vec<Servo> = self.lab.ask(call::list_servos(&parsed("ledger")).linearizable())?;
         for servo in servos.iter().filter(|servo| servo.state == ServoState::Ready) {
             let (site, address) = self.lab.address_of(servo)?;
             self.ledger.set_app(site, address);
@@ -129,8 +132,9 @@ impl Database {
     }
 
     pub fn replication(&self) -> Result<Replication> {
-        let shown = self.lab.json(&["service", "show", Self::NAME])?;
-        Replication::deserialize(&shown["service"]["replication"]).with_context(|| format!("no members in {shown}"))
+        let services: Vec<Value> = self.lab.ask(call::list_services().linearizable())?;
+        let service = services.iter().find(|service| service["name"] == Self::NAME).context("there is no database")?;
+        Replication::deserialize(&service["replication"]).with_context(|| format!("no members in {service}"))
     }
 
     /// Waits until all clients in `sites` get answers again, through the servos that they use now. Needs no controller.

@@ -4,17 +4,23 @@ use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use nix::fcntl::{Flock, FlockArg};
+use pontoon_kit::clock::unix_millis;
 use pontoon_model::Runtime;
 use serde::Deserialize;
 
 use super::machines::CAPABILITIES;
-use crate::cluster::output_of;
+use super::{Machines, Site};
+use crate::cluster::{PATIENCE, output_of};
 use crate::docker::docker;
+use crate::until;
 
 const SEED_LABEL: &str = "pontoon.test.lab-images";
+/// Then [`Engine::Newest`] is installed again.
+const NEWEST_FOR: Duration = Duration::from_hours(30 * 24);
 
 /// A file or folder of the repository.
 pub fn in_repository(path: &str) -> PathBuf {
@@ -30,6 +36,42 @@ pub(super) fn scripts() -> PathBuf {
 pub fn machine() -> Result<String> {
     build_runtime(&Runtime::new("procfile-13", &[]))?;
     build("lab", &fs::read_to_string(scripts().join("Dockerfile"))?)
+}
+
+/// The Docker of a lab's machines.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Engine {
+    /// That of Debian 13, with the classic image store.
+    #[default]
+    Stable,
+    /// That of Debian's unstable branch, with containerd's image store, as a new server gets it.
+    Newest,
+}
+
+impl Engine {
+    /// The image of a machine with it.
+    pub fn machine(self) -> Result<String> {
+        let stable = machine()?;
+        if self == Self::Stable {
+            return Ok(stable);
+        }
+        let period = u128::from(unix_millis()) / NEWEST_FOR.as_millis();
+        let steps = fs::read_to_string(scripts().join("newest.Dockerfile"))?;
+        build("lab-newest", &format!("FROM {stable}\nLABEL period={period}\n{steps}"))
+    }
+
+    /// With the images of [`seed`].
+    pub(super) fn start(self, machines: &Machines, site: Site) -> Result<()> {
+        machines.start_program(site, "docker", "sh /lab/dockerd.sh")?;
+        if self == Self::Stable {
+            return Ok(());
+        }
+        let describe = "docker version >/dev/null; docker info --format '{{.ServerVersion}} {{.DriverStatus}}'";
+        let found = until("Docker to answer", PATIENCE, || machines.on(site, describe))?;
+        ensure!(found.contains("io.containerd.snapshotter"), "Docker has another image store: {found}");
+        eprint!("{site} has Docker {found}");
+        machines.on(site, "docker load --quiet --input /seed/images.tar").map(drop)
+    }
 }
 
 /// Builds an image without a context, unless it exists. Returns its name, which contains a hash of `dockerfile`.
@@ -61,9 +103,12 @@ pub(super) fn seed(machine: &str, sources: &[PathBuf], with_build_images: bool) 
     }
     let _lock = lock()?;
     let ids = images.iter().map(|image| id_of(image)).collect::<Result<Vec<_>>>()?;
+    let repository = machine.split(':').next();
     // Labs with other images keep their volume: they may be about to use it.
-    let (volume, label) =
-        (format!("pontoon-lab-images-{}", hash((machine, ids))), format!("{SEED_LABEL}={}", hash(&images)));
+    let (volume, label) = (
+        format!("pontoon-lab-images-{}", hash((machine, ids))),
+        format!("{SEED_LABEL}={}", hash((repository, &images))),
+    );
     let mount = format!("{volume}:/seed");
     let exists = docker(&["volume", "inspect", &volume]).is_ok();
     if exists && docker(&["run", "--rm", "--network=none", "-v", &mount, machine, "ls", "/seed/complete"]).is_ok() {

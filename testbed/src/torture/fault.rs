@@ -7,7 +7,7 @@ use anyhow::Result;
 use nix::sys::signal::Signal;
 
 use crate::lab::{Database, Role, Site};
-use crate::world::{World, check};
+use crate::world::World;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -81,14 +81,7 @@ impl Fault {
         let mut others = machines.sites().iter().copied().filter(|other| *other != site);
         match self.kind {
             Kind::PowerLoss => machines.power_off(&[site]),
-            Kind::OlderDisk => {
-                // The first update makes sure that the snapshot has the folders of the replica.
-                check::until_replica_updated(world)?;
-                machines.disk(site)?.take_snapshot()?;
-                check::until_replica_updated(world)?;
-                machines.power_off(&[site])?;
-                machines.disk(site)?.restore_snapshot()
-            }
+            Kind::OlderDisk => world.power_off_with_older_disk(site),
             Kind::Blackout => machines.power_off(machines.sites()),
             Kind::Cut => network.cut_off(site),
             Kind::DropOutgoing => others.try_for_each(|other| network.drop_packets(site, other)),
@@ -109,10 +102,7 @@ impl Fault {
             }
             Kind::RestartDocker => machines.signal(site, "docker", Signal::SIGTERM),
             Kind::FullDisk => machines.disk(site)?.fill(),
-            Kind::WrongClock(seconds) => {
-                world.observer.set_clocks_wrong(true);
-                lab.set_clock(site, seconds)
-            }
+            Kind::WrongClock(seconds) => world.set_clock(site, seconds),
             Kind::LostBucket => world.bucket.set_lost(machines, true),
         }
     }
@@ -129,7 +119,7 @@ impl Fault {
             Kind::Pause(role) => lab.signal(site, role, Signal::SIGCONT),
             Kind::KillDatabase | Kind::RestartDocker => Ok(()),
             Kind::FullDisk => machines.disk(site)?.make_room(),
-            Kind::WrongClock(_) => lab.set_clock(site, 0).map(|()| world.observer.set_clocks_wrong(false)),
+            Kind::WrongClock(_) => world.set_clock(site, 0),
             Kind::LostBucket => world.bucket.set_lost(machines, false),
         }
     }

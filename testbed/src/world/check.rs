@@ -13,7 +13,7 @@ use pontoon_api::states::{RunState, ServoState};
 use pontoon_api::{Status, call};
 use pontoon_kit::clock::unix_millis;
 
-use super::{Failure, WEB, World, backups, leftovers, observer, walls};
+use super::{Failure, WEB, World, backups, leftovers, walls};
 use crate::api::parsed;
 use crate::cluster::PATIENCE;
 use crate::lab::journal::{Content, history};
@@ -41,6 +41,7 @@ const OF_COPIES: &[ProblemKind] = &[
     ProblemKind::BackupOverdue,
     ProblemKind::BackupTargetUnusable,
     ProblemKind::NoRemoteSnapshot,
+    ProblemKind::TestRestoreFailed,
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,6 +73,20 @@ impl Check {
         Self::Commits,
         Self::VolumeLoss,
         Self::OneWriter,
+    ];
+
+    /// All but the backups, which take minutes. The first failure is reported, so losses come before lesser faults.
+    const AFTER_FAULTS: [Self; Self::ALL.len() - 1] = [
+        Self::Health,
+        Self::Commits,
+        Self::OneWriter,
+        Self::VolumeLoss,
+        Self::Notes,
+        Self::ApiWrites,
+        Self::Walls,
+        Self::Effects,
+        Self::Status,
+        Self::Leftovers,
     ];
 
     pub(crate) fn run(self, world: &World) -> Result<()> {
@@ -128,11 +143,10 @@ impl fmt::Display for Check {
     }
 }
 
-/// All but the backups, which take minutes.
 pub(crate) fn after_faults(world: &World) -> Result<(), Failure> {
     let begun = Instant::now();
     world.operator().tidy_up(world).map_err(|error| Failure::Product(Check::Health, error))?;
-    for check in Check::ALL.into_iter().filter(|check| *check != Check::Backups) {
+    for check in Check::AFTER_FAULTS {
         check.run(world).map_err(|error| Failure::Product(check, error))?;
     }
     world.timeline.note(format_args!("healthy and checked after {:.0?}", begun.elapsed()));
@@ -166,7 +180,7 @@ fn is_replica_updated(world: &World, since: u64) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn until_replica_updated(world: &World) -> Result<()> {
+pub(super) fn until_replica_updated(world: &World) -> Result<()> {
     let since = unix_millis();
     until("an update of the replica", 2 * RECOVERY, || {
         std::thread::sleep(Duration::from_secs(1));
@@ -185,7 +199,7 @@ pub(crate) fn until_healthy(world: &World, limit: Duration) -> Result<()> {
         world.labels.is_served(recent)?;
         ensure!(world.journal.writers.last().is_some_and(|last| last.sent > recent), "the journal takes no numbers");
         if world.has_replicas() {
-            let replication = observer::replication(&world.api)?;
+            let replication = world.database.replication()?;
             ensure!(replication.is_healthy(), "{replication:?}");
         }
         has_no_operation(world)?;

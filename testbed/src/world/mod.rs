@@ -27,6 +27,7 @@ use std::{fmt, fs};
 use anyhow::{Result, anyhow};
 use tempfile::TempDir;
 
+use crate::lab::images::Engine;
 use crate::lab::{Api, Bucket, Database, Internet, Journal, Lab, Site};
 pub use check::Check;
 use labels::LabelWriter;
@@ -48,6 +49,7 @@ const RELEASED: Site = Site::B;
 pub struct Settings {
     /// 1, 3 or 5.
     pub sites: usize,
+    pub engine: Engine,
     /// The site behind NAT.
     pub home: Option<Site>,
     /// Of the database: 3, or 2 if no two sites fail together, or 1 on one server.
@@ -139,6 +141,25 @@ impl World {
     /// Unlike during faults, the task must succeed. The checks after the scenario look at its effect.
     pub fn operate(&self, task: Task) -> Result<()> {
         self.operator().attempt(self, task)
+    }
+
+    /// Powers a site off, and puts its disk back to before the last update of the journal's replica.
+    pub fn power_off_with_older_disk(&self, site: Site) -> Result<()> {
+        let machines = &self.lab.machines;
+        // The first update makes sure that the snapshot has the folders of the replica.
+        check::until_replica_updated(self)?;
+        machines.disk(site)?.take_snapshot()?;
+        check::until_replica_updated(self)?;
+        machines.power_off(&[site])?;
+        machines.disk(site)?.restore_snapshot()
+    }
+
+    /// Like [`Lab::set_clock`], for one site at a time. The checks ignore what is predicted until it is 0 again.
+    pub fn set_clock(&self, site: Site, seconds: i32) -> Result<()> {
+        self.observer.set_clocks_wrong(true);
+        self.lab.set_clock(site, seconds)?;
+        self.observer.set_clocks_wrong(seconds != 0);
+        Ok(())
     }
 
     pub(crate) fn operator(&self) -> MutexGuard<'_, Operator> {

@@ -20,6 +20,8 @@ use crate::until;
 pub(super) const PROJECT: &str = "other";
 pub(super) const APP: &str = "notes";
 pub(super) const DATABASE: &str = "notes-db";
+/// In its pontoon.toml.
+const VOLUME: &str = r#"data = { path = "/data" }"#;
 /// Around a time to restore, which is given in whole seconds.
 const MARGIN: Duration = Duration::from_secs(2);
 
@@ -43,7 +45,19 @@ pub(super) fn deploy(world: &World) -> Result<()> {
     world.lab.ok(&["project", "create", PROJECT])?;
     world.lab.ok(&["app", "create", APP, "--project", PROJECT])?;
     world.lab.ok(&["db", "create", "postgres", DATABASE, "--attach", APP])?;
-    world.lab.ok(&["deploy", &world.path(APP)]).map(drop)
+    // Like many apps, it gets its volume later.
+    deploy_with_volume(world, "")?;
+    deploy_with_volume(world, VOLUME)
+}
+
+/// `line` stands in the place of [`VOLUME`] for this one deploy.
+fn deploy_with_volume(world: &World, line: &str) -> Result<()> {
+    let manifest = world.path("notes/pontoon.toml");
+    let usual = fs::read_to_string(&manifest)?;
+    fs::write(&manifest, usual.replace(VOLUME, line))?;
+    let deployed = run(world, &format!("deploy {}", world.path(APP)));
+    fs::write(manifest, usual)?;
+    deployed
 }
 
 /// Through any balancer.
@@ -112,13 +126,35 @@ impl Notes {
         self.discard(world, Store::Rows, &[later], &format!("db restore {DATABASE} --at {at} --yes"))
     }
 
-    pub(super) fn roll_back_with_data(&mut self, world: &World) -> Result<()> {
-        run(world, &format!("db backup {DATABASE}"))?;
+    /// Returns its version.
+    fn deploy_next(&mut self, world: &World) -> Result<String> {
         let version = self.write(world)?;
         fs::write(world.path("notes/version"), &version)?;
         run(world, &format!("deploy {}", world.path(APP)))?;
+        Ok(version)
+    }
+
+    pub(super) fn roll_back_with_data(&mut self, world: &World) -> Result<()> {
+        run(world, &format!("db backup {DATABASE}"))?;
+        // Right after a rollback of the code alone, two migrations could be meant.
+        self.deploy_next(world)?;
+        let version = self.deploy_next(world)?;
         let undone = [format!("migration-{version}"), self.write(world)?];
         self.discard(world, Store::Rows, &undone, &format!("rollback --with-data --yes --app {APP}"))
+    }
+
+    pub(super) fn roll_back_to_first(&mut self, world: &World) -> Result<()> {
+        self.write(world)?;
+        run(world, &format!("rollback v1 --app {APP}"))
+    }
+
+    /// The deploy may be refused. Either way the app must still have its files.
+    pub(super) fn rename_volume(&mut self, world: &World) -> Result<()> {
+        self.write(world)?;
+        match deploy_with_volume(world, r#"renamed = { path = "/data" }"#) {
+            Err(refusal) if format!("{refusal:#}").contains("renamed") => Ok(()),
+            other => other,
+        }
     }
 
     /// Brings back what a failed command has left in the trash.

@@ -11,12 +11,10 @@ use pontoon_api::observability::outages::Outages;
 use pontoon_api::problems::ProblemKind;
 use pontoon_api::states::ServoState;
 use pontoon_api::{Status, call};
-use serde::Deserialize;
-use serde_json::Value;
 
 use super::{World, check};
 use crate::lab::journal::Written;
-use crate::lab::{Api, Database, Journal, Replication, Site};
+use crate::lab::{Api, Journal, Site};
 
 const PACE: Duration = Duration::from_secs(1);
 /// The prediction and the leader are looked at less often, since that costs a controller more.
@@ -99,7 +97,7 @@ impl Observer {
             usable.min_by_key(|(at, _)| *at != site).inspect(|(_, address)| ledger.set_app(site, *address));
         }
         if world.has_replicas()
-            && let Ok(primary) = replication(api)?.primary()
+            && let Ok(primary) = world.database.replication()?.primary()
         {
             self.0.lock().unwrap().places.primary = primary;
         }
@@ -199,12 +197,6 @@ impl Observer {
         }
         Ok(())
     }
-}
-
-pub(crate) fn replication(api: &Api) -> Result<Replication> {
-    let services: Vec<Value> = api.send(call::list_services().linearizable())?;
-    let service = services.iter().find(|service| service["name"] == Database::NAME).context("there is no database")?;
-    Ok(Replication::deserialize(&service["replication"])?)
 }
 
 /// Reads the figure that people read.

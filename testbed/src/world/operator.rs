@@ -28,6 +28,8 @@ pub enum Task {
     Deploy,
     RollBack,
     RollBackWithData,
+    RollBackToFirst,
+    RenameVolume,
     Scale,
     BackUp,
     Fork,
@@ -42,10 +44,12 @@ pub enum Task {
     Upgrade,
 }
 
-const TASKS: [Task; 15] = [
+const TASKS: [Task; 17] = [
     Task::Deploy,
     Task::RollBack,
     Task::RollBackWithData,
+    Task::RollBackToFirst,
+    Task::RenameVolume,
     Task::Scale,
     Task::BackUp,
     Task::Fork,
@@ -111,6 +115,10 @@ impl Operator {
     pub(crate) fn work(&mut self, world: &World, tasks: usize, is_calm: &AtomicBool) {
         for _ in (0..tasks.min(TASKS.len())).take_while(|_| !is_calm.load(Ordering::Relaxed)) {
             sleep(Duration::from_secs(self.random.random_range(0..8)));
+            // Without any machine, the client would refuse one task after the other.
+            while world.lab.machines.running().is_empty() && !is_calm.load(Ordering::Relaxed) {
+                sleep(Duration::from_secs(1));
+            }
             self.take(world, self.tasks[self.done % TASKS.len()]);
         }
     }
@@ -139,6 +147,8 @@ impl Operator {
                 self.effects.push(Effect::Answer(WEB, "/version", self.done));
             }
             Task::RollBackWithData => self.notes.roll_back_with_data(world)?,
+            Task::RollBackToFirst => self.notes.roll_back_to_first(world)?,
+            Task::RenameVolume => self.notes.rename_volume(world)?,
             Task::RestoreDatabase => self.notes.restore_database(world)?,
             Task::RestoreVolume => self.notes.restore_volume(world)?,
             Task::Trash => self.notes.remove_and_bring_back(world)?,

@@ -32,6 +32,7 @@ impl World {
         let roles = vec![(RELEASED, Role::Agent), (RELEASED, Role::Balancer)];
         let lab = Arc::new(Lab::start(&Options {
             sources: vec![images::in_repository("images/services/postgres"), ledger::app(), Journal::source()],
+            engine: settings.engine,
             five_sites: true,
             most_sites: Some(settings.sites),
             homes: Vec::from_iter(settings.home),
@@ -108,7 +109,7 @@ impl World {
         if self.has_replicas() {
             until("a replica of the journal", 2 * PATIENCE, || self.observer.has_prediction())?;
         }
-        // If its host is lost during the test restore, only another backup ends that problem.
+        // Without one, the loss of a single copy would be within the guarantees.
         for database in [Database::NAME, notes::DATABASE] {
             until(&format!("the first backup of {database}"), 2 * PATIENCE, || {
                 ensure!(newest_snapshot(self, database)? > 0, "there is none");

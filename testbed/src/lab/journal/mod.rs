@@ -12,12 +12,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use pontoon_api::apps::servos::Servo;
+use pontoon_api::call;
 use pontoon_api::data::volumes::AppData;
 use pontoon_api::states::ServoState;
 use pontoon_kit::clock::unix_millis;
 use serde::Deserialize;
 
 use super::{Lab, Options, Site, images};
+use crate::api::parsed;
 use crate::cluster::PATIENCE;
 use crate::until;
 
@@ -67,7 +69,7 @@ impl Journal {
     }
 
     pub fn data(&self) -> Result<AppData> {
-        Ok(serde_json::from_value(self.lab.json(&["volume", "show", "--app", Self::NAME])?)?)
+        self.lab.ask(call::show_data(&parsed(Self::NAME)).linearizable())
     }
 
     /// The sites of the volume and of its replica.
@@ -91,7 +93,7 @@ impl Journal {
     pub fn until_served(&self) -> Result<SocketAddr> {
         let since = Instant::now();
         until("the app to take numbers", 2 * PATIENCE, || {
-            let servos: Vec<Servo> = serde_json::from_value(self.lab.json(&["ps", "--app", Self::NAME])?)?;
+            let servos: Vec<Servo> = self.lab.ask(call::list_servos(&parsed(Self::NAME)).linearizable())?;
             let servo = servos.iter().find(|servo| servo.state == ServoState::Ready);
             let (site, address) = self.lab.address_of(servo.with_context(|| format!("none is ready: {servos:?}"))?)?;
             self.writers.add(site, address);

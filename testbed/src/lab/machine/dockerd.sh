@@ -2,7 +2,10 @@
 # A machine's Docker. It starts with the images of the data folder /seed, whose layers all machines share instead of unpacking them.
 set -eu
 cd /var/lib/docker
-if [ ! -d image ]; then
+store=--storage-driver=overlay2
+if [ "${IMAGE_STORE:-}" = containerd ]; then
+    store=--feature=containerd-snapshotter=true
+elif [ ! -d image ]; then
     mkdir -p overlay2
     cp -a /seed/overlay2/l overlay2/
     for files in /seed/overlay2/*/diff; do
@@ -15,5 +18,5 @@ if [ ! -d image ]; then
     cp -a /seed/image .
 fi
 # Below the machine's control group, so that its containers share its processor time and are removed with it.
-exec dockerd --storage-driver overlay2 --insecure-registry 10.0.0.0/8 \
+exec dockerd "$store" --insecure-registry 10.0.0.0/8 \
     --cgroup-parent "$(sed -n 's/^[0-9]*:memory://p' /proc/self/cgroup)/inner"
