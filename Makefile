@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo program test-binaries test-images test next-level released test-slow test-ansible test-install test-arm64 test-compose test-apps scenarios torture verify nightly sim model fuzz setup images build dist package release client-macos publish ci advisories check lint rustdoc book fix bench soak
+.PHONY: help demo program test-binaries test-images test next-level agent-tests released test-slow test-arm64 test-compose test-apps scenarios torture verify nightly sim model fuzz setup images build dist package release client-macos publish ci advisories check lint rustdoc book fix bench soak
 
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
@@ -48,28 +48,32 @@ next-level: setup ## the binary as a later version would be, for the tests of up
 	$(program) --features pontoon-cli/next-level
 	cp $(target)/debug/pontoon $(target)/debug/pontoon-next-level
 
+# For testbed/tests/engines.rs.
+agent-tests: test-binaries
+	cp "$$($(CARGO) test --locked --workspace --no-run --message-format json | grep -F '/agent/tests/main.rs"' | \
+		grep -o '"executable":"[^"]*' | cut -d'"' -f4)" $(target)/debug/agent-tests
+
 # Needs the repository's history. It shares the compiled dependencies; the wrapper makes cargo keep its own crates apart from ours.
 FROM ?= 0.3
 commit_of_0.2 := 1291371d
 commit_of_0.3 := 83b32897
 commit_of_1.0 := 9fcff054
-released: ## the binary of an earlier version, for the tests of upgrades: FROM=0.2, 0.3 or 1.0
-	rm -rf $(target)/released && mkdir -p $(target)/released
-	git archive $(commit_of_$(FROM)) | tar -x -m -C $(target)/released
-	cd $(target)/released && RUSTC_WORKSPACE_WRAPPER=/usr/bin/env CARGO_TARGET_DIR=$(abspath $(target)) $(program)
-	cp $(target)/debug/pontoon $(target)/debug/pontoon-$(FROM)
+released_binaries := $(or $(XDG_CACHE_HOME),$(or $(HOME),/root)/.cache)/pontoon-released
+released: $(addprefix $(released_binaries)/,$(commit_of_$(FROM))) ## an earlier version's binary: FROM=0.2, 0.3 or 1.0
+	@test -n "$<" || { echo "FROM must be 0.2, 0.3 or 1.0, not '$(FROM)'" >&2; exit 2; }
+	install -D $< $(target)/debug/pontoon-$(FROM)
 
-test-slow: setup ## what takes longer: long journeys, faults, power cuts, simulated clusters, upgrades, Ansible; SLICE=N runs one slice. Mounting needs root
-	$(program)
+# Built once for each commit.
+$(released_binaries)/%:
+	@git cat-file -e $* || { echo "this clone lacks the commit $*; git fetch --unshallow gets it" >&2; exit 1; }
+	rm -rf $(target)/released && mkdir -p $(target)/released $(@D)
+	git archive $* | tar -x -m -C $(target)/released
+	cd $(target)/released && PONTOON_COMMIT=$* RUSTC_WORKSPACE_WRAPPER=/usr/bin/env \
+		CARGO_TARGET_DIR=$(abspath $(target)) $(program)
+	strip -o $@.new $(target)/debug/pontoon && mv $@.new $@
+
+test-slow: test-images ## the long tests: journeys, scenarios, installations, upgrades; SLICE=0 to 7. Needs root
 	hack/test-slow.sh $(SLICE)
-
-test-ansible: setup ## the Ansible role on six containers with systemd: three controllers in three sites, two agents, a balancer
-	$(program)
-	hack/test-ansible.sh --all
-
-test-install: setup ## `machine add`, `setup` and install.sh on empty containers with systemd and SSH
-	$(program)
-	hack/test-install.sh --all
 
 test-arm64: ## the arm64 package on Debian's arm64 kernel in QEMU: all three roles serve an app. PACKAGE=FILE.deb takes one that is built
 	hack/test-arm64.sh $(PACKAGE)

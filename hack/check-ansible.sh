@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The playbook parses (ansible-playbook --syntax-check), and the binary understands every configuration file it writes.
-# `make check` builds it before; hack/test-ansible.sh runs the playbook.
+# `make check` builds it before; `make nightly` runs the playbook.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 playbook=$(hack/ansible.sh)

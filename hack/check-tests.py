@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Fails if a test runs neither in `make test` nor in a slice of `make test-slow`, or nothing runs a script of tests.
+"""Fails if a test is ignored or its file is not compiled, or if nothing runs a script of tests.
 
-It finds tests that a filter leaves out, that are ignored, or whose file is not compiled. The tests must be built.
+The tests must be built. No filter can lose one, since the last slice of hack/test-slow.sh takes all that are left.
 """
 
 import json
@@ -25,15 +25,14 @@ def files(*patterns: str) -> list[str]:
 
 
 def orphaned_tests() -> list[str]:
-    selection = "default() | " + output("hack/test-slow.sh", "--filter").strip()
     options = ["--locked", "--workspace", "--ignore-default-filter", "--message-format", "json", "--cargo-quiet"]
-    suites = json.loads(output("cargo", "nextest", "list", *options, "-E", selection))["rust-suites"].values()
+    suites = json.loads(output("cargo", "nextest", "list", *options))["rust-suites"].values()
     orphans, compiled = [], set()
     for suite in suites:
         for name, case in suite["testcases"].items():
             compiled.add((suite["cwd"], name.rpartition("::")[2]))
-            if case["filter-match"]["status"] != "matches":
-                orphans.append(f"{suite['binary-id']} {name}: {'it is ignored' if case['ignored'] else 'no slice selects it'}")
+            if case["ignored"]:
+                orphans.append(f"{suite['binary-id']} {name}: it is ignored")
     for name in files("*.rs"):
         path = ROOT / name
         package = next(str(folder) for folder in path.parents if (folder / "Cargo.toml").exists())
@@ -45,10 +44,9 @@ def orphaned_tests() -> list[str]:
 def orphaned_scripts() -> list[str]:
     callers = (ROOT / "hack/checks.toml").read_text()
     callers += output("make", "--dry-run", *re.findall(r"make ((?:test-|fuzz)[\w-]*)", callers))
-    callers += (ROOT / "hack/test-slow.sh").read_text()
     return [f"{name}: nothing runs it" for name in files(*SCRIPTS) if name.removesuffix("/__main__.py") not in callers]
 
 
 if orphans := orphaned_tests() + orphaned_scripts():
-    sys.exit("\n".join(["tests without a slice (hack/test-slow.sh):", *orphans]))
-print("tests: each runs in `make test` or in a slice")
+    sys.exit("\n".join(["tests that never run:", *orphans]))
+print("tests: each runs in `make verify` or `make nightly`")

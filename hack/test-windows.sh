@@ -5,8 +5,8 @@
 set -euo pipefail
 exe=${1:+$(realpath "$1")}
 cd "$(dirname "$0")/.."
-# shellcheck source=hack/machines.sh
-. hack/machines.sh
+# shellcheck source=hack/testing.sh
+. hack/testing.sh
 
 server=$(realpath "${CARGO_TARGET_DIR:-target}/debug/pontoon") work=$(mktemp -d)
 readonly server work log=$work/log url=http://127.0.0.1:18600

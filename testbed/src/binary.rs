@@ -24,6 +24,11 @@ pub fn released(version: &str) -> Result<PathBuf> {
     beside(&format!("pontoon-{version}"), &format!("make released FROM={version}"))
 }
 
+/// The tests in `agent/tests`, to run them on another machine.
+pub fn agent_tests() -> Result<PathBuf> {
+    beside("agent-tests", "make agent-tests")
+}
+
 fn beside(name: &str, build: &str) -> Result<PathBuf> {
     let test = std::env::current_exe().context("where is this test's binary?")?;
     let profile = test.ancestors().find(|folder| folder.join("deps").is_dir()).context("no target folder")?;

@@ -20,8 +20,7 @@ pub struct Bucket {
 
 impl Bucket {
     pub const URL: &str = "s3://backups/lab";
-    pub(super) const KEYS: [(&str, &str); 2] =
-        [("AWS_ACCESS_KEY_ID", "lab-user"), ("AWS_SECRET_ACCESS_KEY", "lab-secret")];
+    pub const KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "lab-user"), ("AWS_SECRET_ACCESS_KEY", "lab-secret")];
 
     /// MinIO's program, which needs no libraries.
     pub fn program() -> Result<PathBuf> {
@@ -34,27 +33,39 @@ impl Bucket {
     pub fn start(machines: &Machines) -> Result<Self> {
         let (network, folder) = (machines.network(), tempfile::tempdir()?);
         fs::create_dir(folder.path().join("backups"))?;
-        let address = format!("{}:{PORT}", network.router_address(Site::A));
+        let bucket = Self { endpoint: format!("http://{}:{PORT}", network.router_address(Site::A)), folder };
+        bucket.serve(machines, Self::KEYS[1].1)?;
+        Ok(bucket)
+    }
+
+    /// From now on it accepts only this secret key.
+    pub fn change_secret(&self, machines: &Machines, secret: &str) -> Result<()> {
+        docker(&["rm", "--force", &container(machines)])?;
+        self.serve(machines, secret)
+    }
+
+    fn serve(&self, machines: &Machines, secret: &str) -> Result<()> {
+        let (network, Self { endpoint, folder }) = (machines.network(), self);
+        let address = endpoint.trim_start_matches("http://");
         let options = [
+            format!("--name={}", container(machines)),
             format!("--label={}", machines.label()),
             format!("--network=container:{}", network.router()),
             format!("--volume={}:/minio:ro", Self::program()?.display()),
             format!("--volume={}:/data", folder.path().display()),
             format!("--env=MINIO_ROOT_USER={}", Self::KEYS[0].1),
-            format!("--env=MINIO_ROOT_PASSWORD={}", Self::KEYS[1].1),
+            format!("--env=MINIO_ROOT_PASSWORD={secret}"),
             images::machine()?,
         ];
         let mut args =
             vec!["run", "--detach", "--cgroup-parent=/", "--env=MINIO_UPDATE=off", "--env=MINIO_BROWSER=off"];
         args.extend(options.iter().map(String::as_str));
-        docker(&[&args[..], &["/minio", "server", "--quiet", "--address", &address, "/data"]].concat())?;
-        let endpoint = format!("http://{address}");
+        docker(&[&args[..], &["/minio", "server", "--quiet", "--address", address, "/data"]].concat())?;
         until("the bucket", Duration::from_secs(60), || {
             let (status, _) = http::send(|client| client.get(format!("{endpoint}/minio/health/cluster")))?;
             ensure!(status == 200, "it answers {status}");
             Ok(())
-        })?;
-        Ok(Self { endpoint, folder })
+        })
     }
 
     /// While it is lost, packets to it are dropped.
@@ -67,4 +78,8 @@ impl Bucket {
     pub fn folder(&self) -> PathBuf {
         self.folder.path().join("backups/lab")
     }
+}
+
+fn container(machines: &Machines) -> String {
+    format!("{}-bucket", machines.network().router())
 }

@@ -115,7 +115,7 @@ impl Lab {
         fs::create_dir(&share)?;
         let volumes = vec![
             format!("{}:/usr/bin/pontoon:ro", program.display()),
-            format!("{}:/seed:ro", images::seed(&image, &options.sources, options.installed.is_some())?),
+            format!("{}:/seed:ro", images::seed(&image, &options.sources, options.installed.is_some(), &[])?),
             format!("{}:{}", share.display(), Self::SHARE),
             "/var/lib/docker".into(),
         ];

@@ -13,7 +13,7 @@ use pontoon_model::Runtime;
 use serde::Deserialize;
 
 use super::machines::CAPABILITIES;
-use super::{Machines, Site};
+use super::{Hardware, Machines, Site};
 use crate::cluster::{PATIENCE, output_of};
 use crate::docker::docker;
 use crate::until;
@@ -60,6 +60,15 @@ impl Engine {
         build("lab-newest", &format!("FROM {stable}\nLABEL period={period}\n{steps}"))
     }
 
+    /// A lab of only [`Site::A`], where it runs with these images of the host's Docker.
+    pub fn start_alone(self, images: &[&str]) -> Result<Machines> {
+        let image = self.machine()?;
+        let volumes = vec![format!("{}:/seed:ro", seed(&image, &[], false, images)?), "/var/lib/docker".into()];
+        let machines = Machines::start(&Hardware { image, sites: vec![Site::A], volumes, data_folder: "/srv" })?;
+        self.start(&machines, Site::A)?;
+        Ok(machines)
+    }
+
     /// With the images of [`seed`].
     pub(super) fn start(self, machines: &Machines, site: Site) -> Result<()> {
         machines.start_program(site, "docker", "sh /lab/dockerd.sh")?;
@@ -88,8 +97,8 @@ pub fn build(name: &str, dockerfile: &str) -> Result<String> {
 
 /// A volume with a data folder of Docker that has the run images for `sources`, which must have nothing to build. A released
 /// agent builds them all the same, and needs `with_build_images`.
-pub(super) fn seed(machine: &str, sources: &[PathBuf], with_build_images: bool) -> Result<String> {
-    let mut images = Vec::new();
+pub(super) fn seed(machine: &str, sources: &[PathBuf], with_build_images: bool, more: &[&str]) -> Result<String> {
+    let mut images: Vec<String> = more.iter().map(ToString::to_string).collect();
     for source in sources {
         let runtime = runtime_of(source)?;
         build_runtime(&runtime)?;
@@ -173,7 +182,7 @@ fn hash(value: impl Hash) -> String {
 }
 
 /// Keeps two labs from making the same thing at once.
-fn lock() -> Result<Flock<File>> {
+pub(super) fn lock() -> Result<Flock<File>> {
     let file = File::create(std::env::temp_dir().join("pontoon-lab-images.lock"))?;
     Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, error)| error).context("cannot lock the lab's images")
 }

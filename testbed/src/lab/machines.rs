@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
-use super::network::Network;
+use super::network::{Addresses, Network};
 use super::{Site, freezer, images};
 use crate::disk::Disk;
 use crate::docker::docker;
@@ -30,8 +30,6 @@ pub(super) const CAPABILITIES: [&str; 7] = [
 ];
 /// On a lab's containers and networks. The value is `PID-NUMBER`: the process that owns the lab, and which of its labs it is.
 const LABEL: &str = "pontoon.test.lab";
-/// Only what is written takes space.
-const DISK_MIB: u64 = 6 * 1024;
 const BOOT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest that a script may run on a machine.
 const SCRIPT_SECONDS: &str = "180";
@@ -39,7 +37,7 @@ const SCRIPT_SECONDS: &str = "180";
 /// What the machines are made of.
 #[derive(Debug, Clone)]
 pub struct Hardware {
-    /// [`images::machine`], or an image built from it.
+    /// [`images::machine`], or an image built from it. Servers have their own.
     pub image: String,
     pub sites: Vec<Site>,
     /// As for `docker run --volume`.
@@ -48,15 +46,54 @@ pub struct Hardware {
     pub data_folder: &'static str,
 }
 
+/// A machine's first process.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Init {
+    /// Runs the programs of [`Machines::start_program`].
+    Lab,
+    Systemd,
+}
+
+impl Init {
+    /// The end of `docker run`.
+    fn arguments(self, image: &str) -> Vec<&str> {
+        match self {
+            Self::Lab => vec!["--init", image, "sh", "/lab/boot.sh"],
+            // For a reboot, systemd exits, and Docker starts it again.
+            Self::Systemd => {
+                vec!["--cap-drop=SYS_BOOT", "--restart=unless-stopped", image, "sh", "/lab/boot_systemd.sh"]
+            }
+        }
+    }
+
+    /// A script that succeeds once the machine has booted.
+    fn boot_check(self) -> &'static str {
+        match self {
+            Self::Lab => "ls /run/booted",
+            Self::Systemd => "systemctl is-system-running --wait || systemctl is-active multi-user.target",
+        }
+    }
+
+    /// Only what is written takes space. With systemd, Docker's data is on the disk too.
+    fn disk_mib(self) -> u64 {
+        match self {
+            Self::Lab => 6 * 1024,
+            Self::Systemd => 20 * 1024,
+        }
+    }
+}
+
 /// Running machines and their router. All are removed on drop; those of a killed test by the next lab that starts.
 pub struct Machines {
     // Dropped first, since disks cannot be unmounted while machines use them.
     owner: Owner,
     network: Network,
-    sites: Vec<Site>,
+    hardware: Hardware,
+    init: Init,
     off: Mutex<BTreeSet<Site>>,
     disks: BTreeMap<Site, Disk>,
     folder: TempDir,
+    pub(super) begun: Instant,
 }
 
 /// Removes everything with its label when dropped.
@@ -64,23 +101,30 @@ struct Owner(String);
 
 impl Machines {
     pub fn start(hardware: &Hardware) -> Result<Self> {
+        Self::start_with(hardware, Init::Lab, Addresses::Private)
+    }
+
+    pub(super) fn start_with(hardware: &Hardware, init: Init, addresses: Addresses) -> Result<Self> {
         static LABS: AtomicU32 = AtomicU32::new(0);
+        let begun = Instant::now();
         remove_abandoned()?;
         let owner = Owner(format!("{}-{}", std::process::id(), LABS.fetch_add(1, Ordering::Relaxed)));
-        let network = Network::create(&owner.prefix(), &owner.label(), &hardware.image, &hardware.sites)?;
-        let (sites, folder) = (hardware.sites.clone(), tempfile::tempdir()?);
-        let mut machines = Self { owner, network, sites, off: Mutex::default(), disks: BTreeMap::new(), folder };
+        let network =
+            Network::create(&owner.prefix(), &owner.label(), &images::machine()?, &hardware.sites, addresses)?;
+        let (off, disks, folder) = (Mutex::default(), BTreeMap::new(), tempfile::tempdir()?);
+        let mut machines = Self { owner, network, hardware: hardware.clone(), init, off, disks, folder, begun };
         for &site in &hardware.sites {
             fs::create_dir(machines.logs(site))?;
             let mounted = machines.disk_folder(site);
             fs::create_dir(&mounted)?;
-            machines.disks.insert(site, Disk::mount(&mounted.with_extension("ext4"), DISK_MIB, &mounted)?);
+            machines.disks.insert(site, Disk::mount(&mounted.with_extension("ext4"), init.disk_mib(), &mounted)?);
         }
-        in_parallel(&hardware.sites, |site| machines.create(site, hardware))?;
+        in_parallel(&hardware.sites, |site| machines.create(site))?;
         Ok(machines)
     }
 
-    fn create(&self, site: Site, hardware: &Hardware) -> Result<()> {
+    fn create(&self, site: Site) -> Result<()> {
+        let hardware = &self.hardware;
         let mut options = vec![
             format!("--name={}", self.container(site)),
             format!("--hostname={site}"),
@@ -94,17 +138,17 @@ impl Machines {
         options.extend(hardware.volumes.iter().map(|volume| format!("--volume={volume}")));
         options.push(format!("--volume={}:{}", self.disk_folder(site).display(), hardware.data_folder));
         // With a control group at the top, a machine gets as much processor time as any other process.
-        let mut args = vec!["run", "--detach", "--init", "--cgroup-parent=/", "--tmpfs=/run", "--tmpfs=/tmp:exec"];
+        let mut args = vec!["run", "--detach", "--cgroup-parent=/", "--tmpfs=/run", "--tmpfs=/tmp:exec"];
         args.extend(CAPABILITIES.into_iter().chain(options.iter().map(String::as_str)));
-        docker(&[&args[..], &[&hardware.image, "sh", "/lab/boot.sh"]].concat())?;
+        docker(&[args, self.init.arguments(&hardware.image)].concat())?;
         self.until_booted(site)
     }
 
-    fn until_booted(&self, site: Site) -> Result<()> {
-        until(&format!("machine {site} to boot"), BOOT_TIMEOUT, || self.on(site, "ls /run/booted").map(drop))
+    pub(super) fn until_booted(&self, site: Site) -> Result<()> {
+        until(&format!("machine {site} to boot"), BOOT_TIMEOUT, || self.on(site, self.init.boot_check()).map(drop))
     }
 
-    fn container(&self, site: Site) -> String {
+    pub(super) fn container(&self, site: Site) -> String {
         format!("{}-{site}", self.owner.prefix())
     }
 
@@ -122,13 +166,13 @@ impl Machines {
     }
 
     pub fn sites(&self) -> &[Site] {
-        &self.sites
+        &self.hardware.sites
     }
 
     /// The sites whose machines have power.
     pub fn running(&self) -> Vec<Site> {
         let off = self.off.lock().unwrap();
-        self.sites.iter().copied().filter(|site| !off.contains(site)).collect()
+        self.sites().iter().copied().filter(|site| !off.contains(site)).collect()
     }
 
     /// The folder with `NAME.log` of each of a machine's programs.
@@ -196,6 +240,18 @@ impl Machines {
         in_parallel(sites, |site| docker(&["start", &self.container(site)]).and_then(|_| self.until_booted(site)))?;
         self.off.lock().unwrap().retain(|site| !sites.contains(site));
         self.network.set_powered(sites, true)
+    }
+
+    /// Destroys a running machine with all its files, and starts a new one at its address.
+    pub(super) fn replace(&self, site: Site) -> Result<()> {
+        let id = docker(&["container", "inspect", "--format={{.Id}}", &self.container(site)])?;
+        freezer::kill_with(&["rm", "--force", "--volumes"], &[id.trim()])?;
+        for entry in fs::read_dir(self.disk_folder(site))? {
+            let entry = entry?;
+            let remove = if entry.file_type()?.is_dir() { fs::remove_dir_all } else { fs::remove_file };
+            remove(entry.path())?;
+        }
+        self.create(site)
     }
 
     /// Drops what a machine sends to or receives at a TCP port, also over loopback, until [`Machines::unblock_ports`].

@@ -3,6 +3,7 @@
 //! [`Machines`] has the power switches, the network and the programs of each machine. [`Lab`] is a Pontoon cluster on them.
 //! [`ledger`] writes to PostgreSQL from every site and checks that nothing is lost; [`Database`] runs it against a service, and
 //! [`Fault`] lists what that must survive. [`Journal`] does the same for an app with a replicated volume.
+//! [`servers`] has empty machines with systemd and SSH, and a laptop that installs the package on them.
 //!
 //! The test reaches each machine directly, so no cut hides anything from it. Machines reach nothing outside the lab.
 
@@ -19,6 +20,8 @@ pub mod journal;
 pub mod ledger;
 mod machines;
 mod network;
+pub mod servers;
+mod shell;
 mod site;
 
 pub use api::Api;
@@ -30,5 +33,6 @@ pub use home::Home;
 pub use internet::{Internet, Resolver};
 pub use journal::{Journal, Written};
 pub use machines::{Hardware, Machines};
-pub use network::Network;
+pub use network::{Addresses, Network};
+pub use shell::Shell;
 pub use site::Site;

@@ -1,41 +1,69 @@
 //! One network for each site, and the router between them, which can drop and delay packets.
 
-use std::net::Ipv4Addr;
-use std::ops::RangeInclusive;
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::sync::Mutex;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
+use super::machines::CAPABILITIES;
 use super::{Site, images};
 use crate::docker::docker;
 use crate::until;
 
-/// A lab takes the first 10.N.0.0/16 of these that is free.
-const SECOND_BYTES: RangeInclusive<u8> = 180..=199;
+/// Which addresses the machines have.
+#[derive(Debug, Clone, Copy, Default)]
+pub enum Addresses {
+    #[default]
+    Private,
+    /// Those for documentation (RFC 5737), which Pontoon takes for the internet's. Such a lab has no homes.
+    Public,
+}
+
+impl Addresses {
+    /// Where a lab's range may begin. It takes the first that is free.
+    fn ranges(self) -> Vec<Ipv4Addr> {
+        match self {
+            Self::Private => (180..=199).map(|second| Ipv4Addr::new(10, second, 0, 0)).collect(),
+            Self::Public => vec![Ipv4Addr::new(198, 51, 100, 0), Ipv4Addr::new(203, 0, 113, 0)],
+        }
+    }
+
+    /// So many bits of an address tell the site, and as many the machine in it.
+    fn bits(self) -> u32 {
+        match self {
+            Self::Private => 8,
+            Self::Public => 4,
+        }
+    }
+}
 
 /// The router's side of the lab.
 #[derive(Debug)]
 pub struct Network {
     router: String,
-    second_byte: u8,
+    addresses: Addresses,
+    range: Ipv4Addr,
+    /// The sites whose machines have their second address.
+    moved: Mutex<BTreeSet<Site>>,
 }
 
 impl Network {
     /// Creates the networks `PREFIX-SITE` and the router.
-    pub(super) fn create(prefix: &str, label: &str, image: &str, sites: &[Site]) -> Result<Self> {
+    pub(super) fn create(prefix: &str, label: &str, image: &str, sites: &[Site], addresses: Addresses) -> Result<Self> {
         let label = format!("--label={label}");
         let name = |site: Site| format!("{prefix}-{site}");
         let create = |network: &Self, site: Site| {
             let no_way_out = "--opt=com.docker.network.bridge.enable_ip_masquerade=false";
             docker(&["network", "create", &label, no_way_out, "--subnet", &network.subnet(site), &name(site)])
         };
-        let mut network = Self { router: format!("{prefix}-router"), second_byte: *SECOND_BYTES.start() };
+        let mut ranges = addresses.ranges().into_iter();
+        let range = ranges.next().context("no range of addresses")?;
+        let mut network = Self { router: format!("{prefix}-router"), addresses, range, moved: Mutex::default() };
         // Docker refuses a subnet that is in use, so the first site's reserves the range.
         while let Err(error) = create(&network, Site::A) {
-            if network.second_byte == *SECOND_BYTES.end() {
-                bail!("cannot create a network for the lab: {error:#}");
-            }
-            network.second_byte += 1;
+            network.range = ranges.next().ok_or(error).context("cannot create a network for the lab")?;
         }
         let options = [
             label.clone(),
@@ -55,13 +83,33 @@ impl Network {
             let address = network.router_address(site).to_string();
             docker(&["network", "connect", "--ip", &address, &name(site), &network.router])?;
         }
-        network.on_router(&format!("sh /lab/router.sh 10.{}.0.0/16", network.second_byte))?;
+        network.on_router(&format!("sh /lab/router.sh {}/{}", network.range, 32 - 2 * addresses.bits()))?;
         Ok(network)
     }
 
     /// The address of a site's machine.
     pub fn address(&self, site: Site) -> Ipv4Addr {
-        self.in_site(site, 10)
+        self.in_site(site, if self.moved.lock().unwrap().contains(&site) { 11 } else { 10 })
+    }
+
+    /// Assigns a second address to a machine instead of its first. Returns it with the length of its prefix.
+    pub(super) fn reassign(&self, site: Site) -> Result<String> {
+        ensure!(self.moved.lock().unwrap().insert(site), "{site} already has its second address");
+        Ok(self.with_prefix(self.address(site)))
+    }
+
+    /// Lets the router forward IPv6 for a site. Returns the addresses of its machine and of the router, in one /64.
+    pub(super) fn route_ipv6(&self, site: Site) -> Result<[Ipv6Addr; 2]> {
+        let [machine, router] = [0x10, 1].map(|last| Ipv6Addr::new(0xfd81, site.number().into(), 0, 0, 0, 0, 0, last));
+        let script = format!(
+            "mount -o remount,rw /proc/sys; sysctl net.ipv6.conf.all.disable_ipv6=0 net.ipv6.conf.all.forwarding=1
+            ip address add {router}/64 nodad dev $(ip -o address show to {} | cut -d' ' -f2)",
+            self.subnet(site)
+        );
+        // The router itself may not change its kernel's settings.
+        let (in_router, image) = (format!("--network=container:{}", self.router), images::machine()?);
+        docker(&[&["run", "--rm", &in_router][..], &CAPABILITIES, &[&image, "sh", "-ec", &script]].concat())?;
+        Ok([machine, router])
     }
 
     /// The address of the test itself, as that site's machine sees it.
@@ -70,11 +118,15 @@ impl Network {
     }
 
     pub(super) fn router_address(&self, site: Site) -> Ipv4Addr {
-        self.in_site(site, 254)
+        self.in_site(site, (1 << self.addresses.bits()) - 2)
     }
 
-    fn in_site(&self, site: Site, last_byte: u8) -> Ipv4Addr {
-        Ipv4Addr::new(10, self.second_byte, site.number(), last_byte)
+    fn in_site(&self, site: Site, host: u32) -> Ipv4Addr {
+        Ipv4Addr::from_bits(self.range.to_bits() + (u32::from(site.number()) << self.addresses.bits()) + host)
+    }
+
+    fn with_prefix(&self, address: Ipv4Addr) -> String {
+        format!("{address}/{}", 32 - self.addresses.bits())
     }
 
     pub(super) fn router(&self) -> &str {
@@ -82,7 +134,7 @@ impl Network {
     }
 
     pub(super) fn subnet(&self, site: Site) -> String {
-        format!("{}/24", self.in_site(site, 0))
+        self.with_prefix(self.in_site(site, 0))
     }
 
     pub(super) fn on_router(&self, script: &str) -> Result<String> {

@@ -16,6 +16,10 @@ pub enum Site {
     /// Only in a lab with a spare host or five sites.
     D,
     E,
+    /// This and the following are only among [`super::servers`].
+    F,
+    G,
+    Laptop,
 }
 
 impl Site {
@@ -33,7 +37,7 @@ impl Site {
         format!("site-{self}")
     }
 
-    /// The third byte of its addresses.
+    /// Which subnet of the lab it has.
     pub(super) fn number(self) -> u8 {
         self as u8 + 1
     }
@@ -41,7 +45,10 @@ impl Site {
 
 impl fmt::Display for Site {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", char::from(b'a' + *self as u8))
+        match self {
+            Self::Laptop => f.write_str("laptop"),
+            _ => write!(f, "{}", char::from(b'a' + *self as u8)),
+        }
     }
 }
 

@@ -151,7 +151,7 @@ async fn a_task_that_panics_is_a_violation_of_its_controller_and_of_nobody_else(
     assert!(found.what.contains("controller 1 stops in its life 7: one of its tasks panicked"), "{found}");
 }
 
-/// Tests with planted faults. They need many seeds and rarely change, so they are part of `make test-slow`.
+/// Tests with planted faults. They need many seeds and rarely change, so they are part of `make nightly`.
 mod planted {
     use super::*;
 
