@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests verify.py in a repository of its own."""
+"""Tests verify.py and .ci/turn in a repository of their own."""
 
 import json
 import os
@@ -51,6 +51,17 @@ class Verify(unittest.TestCase):
     def test_the_caller_cannot_choose_another_binary(self) -> None:
         self.commit('test "$PONTOON_BIN$PONTOON_REQUIRE_DOCKER" = 1')
         self.expect("PONTOON_BIN=other hack/verify.py verify", 0)
+
+    def test_the_turn_of_ci_rises_once_for_each_landing(self) -> None:
+        shutil.copy(Path(__file__).parent / "../.ci/turn", self.hack)
+        turns = []
+        for commits, passes in [(1, False), (1, True), (0, True), (8, False), (1, True), (1, True)]:
+            for _ in range(commits):
+                self.commit()
+            turns.append(int(self.shell("hack/turn").stdout))
+            if passes:
+                self.expect("hack/turn --passed", 0)
+        self.assertEqual(turns, [1, 1, 1, 2, 2, 3])
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The tests of upgrades build earlier commits, and the slice depends on the number of commits.
+          # The tests of upgrades build earlier commits.
           fetch-depth: 0
           persist-credentials: false
       - run: make advisories
