@@ -82,7 +82,15 @@ pub enum Symptom {
     MissingVariable {
         name: String,
     },
+    /// It calls a function that Node.js had before version 22.
+    RemovedFromNode {
+        name: String,
+    },
     DatabaseFolderMissing,
+    /// Its user may not create this folder.
+    FolderRefused {
+        path: String,
+    },
     /// It sends visitors with HTTP to HTTPS, which is only wrong if it has no such address.
     InsistsOnHttps,
     /// It does not believe that a form comes from its own page.

@@ -23,6 +23,8 @@ enum Meaning {
     LocalMysql,
     Origin,
     DatabaseFolder,
+    Folder,
+    RemovedFromNode,
 }
 
 const MESSAGES: &[(Meaning, &str)] = &[
@@ -64,6 +66,9 @@ const MESSAGES: &[(Meaning, &str)] = &[
     (Meaning::LocalMysql, r"(?:\[2002\]|/2002\):|mysqli_sql_exception:) No such file"),
     (Meaning::LocalMysql, r"Can't connect to (?:local (?:MySQL )?server|(?:MySQL )?server on '(?:localhost|127\.))"),
     (Meaning::DatabaseFolder, r"[Uu]nable to open (?:the )?database file|open database because the directory does not"),
+    (Meaning::Folder, r"mkdir (/\w[\w./-]*): permission denied"),
+    (Meaning::Folder, r"EACCES: permission denied, mkdir '(/\w[\w./-]*)'"),
+    (Meaning::RemovedFromNode, r"TypeError: (util\.(?:is[A-Z]\w+|log)|crypto\.create(?:C|Dec)ipher) is not a function"),
     (Meaning::Origin, r"Origin checking failed - https://|HTTP Origin header \(https://\S+ didn't match"),
 ];
 
@@ -100,6 +105,8 @@ impl Symptom {
             }
             Meaning::LocalMysql => Self::LocalDatabase { port: 3306 },
             Meaning::DatabaseFolder => Self::DatabaseFolderMissing,
+            Meaning::Folder => Self::FolderRefused { path: name },
+            Meaning::RemovedFromNode => Self::RemovedFromNode { name },
             Meaning::Origin => Self::OriginRefused,
         })
     }
@@ -131,6 +138,9 @@ mod tests {
             ("API_KEY or API_KEY_FILE must be set", variable("API_KEY")),
             ("OperationalError: unable to open database file", Symptom::DatabaseFolderMissing),
             ("    \x1b[34mJWT_SECRET\x1b[0m: undefined", variable("JWT_SECRET")),
+            ("ERROR: mkdir /data: permission denied", Symptom::FolderRefused { path: "/data".into() }),
+            ("EACCES: permission denied, mkdir '/var/a'", Symptom::FolderRefused { path: "/var/a".into() }),
+            ("TypeError: util.isDate is not a function", Symptom::RemovedFromNode { name: "util.isDate".into() }),
             ("Error: connect ECONNREFUSED ::1:6379", local(6379)),
             ("server at \"localhost\" (127.0.0.1), port 5432 failed: Connection refused", local(5432)),
             ("SQLSTATE[HY000] [2002] No such file or directory", local(3306)),

@@ -16,10 +16,14 @@ const TRUST_THE_PROXY: &str = "Pontoon ends HTTPS before the app. Make the app t
     (Django: SECURE_PROXY_SSL_HEADER, Flask: ProxyFix, Express: trust proxy), or set its public URL with https://";
 const SERVE_WITH_DJANGO: &str = "Django needs the package whitenoise, a STATIC_ROOT, and \
     `MIDDLEWARE.insert(1, 'whitenoise.middleware.WhiteNoiseMiddleware')` in its settings";
+const USE_OLDER_NODE: &str = "Node.js has removed it. Update the package that calls it. Until then, write \
+    `runtime = \"node-20\"` under [build] in pontoon.toml, and deploy again";
 const MOST_LISTED: usize = 4;
 
 pub(super) fn findings(case: &Case<'_>, symptoms: &BTreeSet<Symptom>) -> Vec<Finding> {
-    symptoms.iter().filter_map(|symptom| describe(case, symptom)).chain(assets(case, symptoms)).collect()
+    let names_a_folder = symptoms.iter().any(|symptom| matches!(symptom, Symptom::FolderRefused { .. }));
+    let causes = symptoms.iter().filter(|symptom| !(names_a_folder && **symptom == Symptom::DatabaseFolderMissing));
+    causes.filter_map(|symptom| describe(case, symptom)).chain(assets(case, symptoms)).collect()
 }
 
 fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
@@ -85,6 +89,8 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
                 format!("Its folder is probably missing. Find that in the app's settings, and make it a volume: {set}");
             finding(Code::NoVolume, "", "its output says that it cannot open its SQLite file".into(), fix)
         }
+        Symptom::FolderRefused { path } => refused_folder(case, path),
+        Symptom::RemovedFromNode { name } => missing(Code::MissingModule, "function", name, USE_OLDER_NODE.into()),
         Symptom::OtherVersions { volume } => {
             let folder = format!("{volume}/{}", SetAside::OTHER_VERSIONS);
             let evidence =
@@ -100,6 +106,14 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
 /// A proxy in front of its own domain may provide that.
 fn may_have_https(Case { state, app, .. }: &Case<'_>) -> bool {
     state.edge().domains_of(&app.name).next().is_some() || certificates::is_expected(state, &default_host(state, app))
+}
+
+fn refused_folder(case: &Case<'_>, path: &str) -> Finding {
+    let has_volumes = case.release().is_some_and(|release| !release.settings.volumes.is_empty());
+    let name = if has_volumes { "NEW-NAME" } else { "data" };
+    let set = case.command(&format!("settings set volume.{name}={}", quoted(path)));
+    let fix = format!("Make it a volume, which the app may write to: {set}");
+    finding(Code::NoVolume, path, format!("its output says that it may not create the folder {path}"), fix)
 }
 
 fn wrong_address(case: &Case<'_>, port: u16, addresses: &BTreeSet<SocketAddr>) -> Finding {
@@ -133,7 +147,7 @@ fn page(case: &Case<'_>, path: &str, status: u16) -> Finding {
             case.command("settings list"),
             case.command("settings set health=/PATH")
         ),
-        _ => format!("Mend any finding above first; {} shows what the app says", case.command("logs")),
+        _ => format!("{} shows what the app says. A finding above may name the cause", case.command("logs")),
     };
     finding(Code::PageFails, &status.to_string(), format!("its first page, {path}, answers {status}"), fix)
 }

@@ -127,3 +127,11 @@ fn one_command_keeps_all_places_and_copies_scripts() {
     let fixes = Vec::from_iter(scene.findings().into_iter().map(|finding| finding.fix));
     assert!(fixes[0].contains(expected) && fixes[0] == fixes[1], "{fixes:?}");
 }
+
+#[test]
+fn a_folder_that_the_app_may_not_create_replaces_the_guess_about_its_database() {
+    let mut scene = Scene::new();
+    scene.observed.symptoms.extend([Symptom::DatabaseFolderMissing, Symptom::FolderRefused { path: "/data".into() }]);
+    assert_eq!(scene.ids(), "no_volume:/data");
+    assert!(scene.findings()[0].fix.contains("volume.data=/data "), "{:?}", scene.findings());
+}
