@@ -73,7 +73,7 @@ struct NewApp<'a> {
 /// Leaves out what the app has already.
 pub fn of(files: &Inspection, detected: &Detected, history: &History) -> Proposal {
     let mut app = NewApp { files, detected, history, packages: BTreeSet::new(), example: BTreeMap::new() };
-    if detected.language != Language::Static && detected.manifest.service.is_none() {
+    if is_program(detected) {
         let (_, example) = files.env_example().unwrap_or_default();
         (app.packages, app.example) = (dependencies::of(files), dotenv::parse(example).unwrap_or_default());
     }
@@ -91,6 +91,11 @@ pub fn of(files: &Inspection, detected: &Detected, history: &History) -> Proposa
         generated: generated.map(|(name, _)| name.clone()).filter(|name| !history.variables.contains(name)).collect(),
         has_stored_settings: !history.is_below_level_7,
     }
+}
+
+/// Static sites and services need neither databases nor secrets.
+fn is_program(detected: &Detected) -> bool {
+    detected.language != Language::Static && detected.manifest.service.is_none()
 }
 
 fn database(kind: Kind, variable: &str, because: String) -> ProposedDatabase {
@@ -214,6 +219,13 @@ impl NewApp<'_> {
         Some(format!("{} && {}", self.migration()?, start.value))
     }
 
+    /// Also in a comment: the app then has a default, which everybody can read.
+    fn is_in_example(&self, variable: &str) -> bool {
+        let (_, text) = self.files.env_example().filter(|_| is_program(self.detected)).unwrap_or_default();
+        let mut commented = text.lines().filter_map(|line| line.trim_start().strip_prefix('#')?.split_once('='));
+        self.example.contains_key(variable) || commented.any(|(name, _)| name.trim() == variable)
+    }
+
     fn secrets(&self) -> BTreeMap<String, SecretFormat> {
         // A variable would hide the key with which the app has encrypted its data so far.
         let has_credentials = self.files.has_file("config/master.key") || self.provides("RAILS_MASTER_KEY");
@@ -223,7 +235,7 @@ impl NewApp<'_> {
                 || (name == "SECRET_KEY_BASE" && has_credentials)
         };
         let of_packages = SECRETS.into_iter().filter(|(package, ..)| self.packages.contains(*package));
-        let of_example = EXAMPLE_SECRETS.into_iter().filter(|name| self.example.contains_key(*name));
+        let of_example = EXAMPLE_SECRETS.into_iter().filter(|name| self.is_in_example(name));
         let all =
             of_packages.map(|(_, name, format)| (name, format)).chain(of_example.map(|name| (name, SecretFormat::Hex)));
         all.filter(|(name, _)| !has_value(name)).map(|(name, format)| (name.to_owned(), format)).collect()

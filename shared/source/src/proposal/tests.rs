@@ -80,3 +80,10 @@ fn only_a_node_app_migrates_with_npm() {
     assert_eq!(migration(&[package]).as_deref(), Some("npm run migrate"));
     assert_eq!(migration(&[package, ("pontoon.toml", "[build]\nruntime = 'python'"), ("app.py", "app = 1")]), None);
 }
+
+#[test]
+fn a_secret_that_is_commented_out_in_the_example_is_generated() {
+    let example = (".env.example", "# SECRET_KEY=your-key\r\n# STRIPE_SECRET_KEY=\r\n# Never set JWT_SECRET=a");
+    let files = [("requirements.txt", "Django"), ("manage.py", ""), example];
+    assert_eq!(Vec::from_iter(proposed(&files, &History::default()).secrets.keys()), ["SECRET_KEY"]);
+}
