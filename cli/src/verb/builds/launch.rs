@@ -132,7 +132,8 @@ pub(super) async fn set_up(client: &Client, app: &AppName, plan: &Proposal) -> a
     }
     for database in &plan.databases {
         let name = database.name(app)?;
-        attach(client, app, database).await.with_context(|| format!("cannot set up {name}"))?;
+        let failure = || format!("cannot set up {name}; if the app does not need it, add --no-database");
+        attach(client, app, database).await.with_context(failure)?;
         output::note(&format!("created {name}, and attached it as {}", database.variable));
     }
     Ok(())
