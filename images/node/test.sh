@@ -34,6 +34,7 @@ test_node() {
     source_with package.json '{"scripts": {"build": "node cups.js"}}' cups.js 'console.log(require("./build/Release/tea"))' \
         binding.gyp '{"targets": [{"target_name": "tea", "sources": ["tea.c"]}]}' \
         tea.c '#include <node_api.h>
+        #include <uv.h>
         NAPI_MODULE_INIT() { napi_value cups; napi_create_int32(env, 77, &cups); return cups; }'
     build node-24 "$source"
     output_has '       77'
