@@ -284,11 +284,12 @@ async fn only_changed_layers_are_sent_and_only_missing_ones_are_fetched() {
     }
     scene.controller.assign(vec![one_off(1, second, "")], vec![]);
     assert_eq!(exited(&scene, 1).await.last_lines, ["two"]);
-    assert_eq!(
-        scene.controller.heard(|heard| heard.fetched.iter().filter(|blob| known.contains(blob)).count()),
-        1,
-        "the source"
-    );
+    let fetched = scene.controller.heard(|heard| heard.fetched.iter().filter(|blob| known.contains(blob)).count());
+    if docker(&["info", "--format", "{{.DriverStatus}}"]).contains("containerd") {
+        assert_eq!(fetched, 2, "the source, and the base layer, without which that store loads no image");
+    } else {
+        assert_eq!(fetched, 1, "the source");
+    }
 }
 
 #[tokio::test]
