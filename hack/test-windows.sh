@@ -5,8 +5,6 @@
 set -euo pipefail
 exe=${1:+$(realpath "$1")}
 cd "$(dirname "$0")/.."
-# shellcheck source=hack/testing.sh
-. hack/testing.sh
 
 server=$(realpath "${CARGO_TARGET_DIR:-target}/debug/pontoon") work=$(mktemp -d)
 readonly server work log=$work/log url=http://127.0.0.1:18600
@@ -24,6 +22,16 @@ fail() {
     printf 'FAILED windows: %s\n' "$*" >&2
     tail -n 20 "$log" "$work/servers.log" >&2
     exit 1
+}
+must() { "$@" >"$log" 2>&1 || fail "$*"; }
+said() { grep -qF -- "$1" "$log" || fail "it does not say '$1'"; }
+says() { must "${@:2}" && said "$1"; } # TEXT COMMAND…
+within() { # SECONDS WHAT COMMAND…
+    local deadline=$((SECONDS + $1))
+    until "${@:3}" >"$log" 2>&1; do
+        [ $SECONDS -lt $deadline ] || fail "$2, not within $1 s"
+        sleep 0.3
+    done
 }
 linux() { XDG_CONFIG_HOME=$work/config "$server" "$@"; }
 start() { # ARGUMENT…
@@ -52,7 +60,7 @@ END
     docker run --detach --init --name "$wine" --network host --volume "$work:$work" --volume "$exe:/pontoon.exe:ro" pontoon-test/wine:1 sleep infinity
 }
 
-docker_or_skip hack/test-windows.sh
+must docker version
 [ -n "$exe" ] || exe=$(realpath "$(PONTOON_PROFILE=dev packaging/compile.sh windows --client)")
 start_wine >"$log" 2>&1 || fail "Wine does not start"
 cd "$work"

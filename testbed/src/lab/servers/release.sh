@@ -6,14 +6,20 @@
 set -euo pipefail
 binary=$(realpath "$1") cache=$2
 cd "$(dirname "$0")/../../../.."
-# shellcheck source=hack/testing.sh
-. hack/testing.sh
+
+# Writes ours.key and ours.pub for minisign, and apt.key and apt.pub.
+make_release_keys() { # FOLDER
+    local -x GNUPGHOME=$1/gnupg
+    hack/setup.sh --release && mkdir --mode 700 "$GNUPGHOME" && minisign -G -W -s "$1/ours.key" -p "$1/ours.pub" &&
+        gpg --batch --passphrase '' --quick-generate-key test ed25519 sign &&
+        gpg --export-secret-keys >"$1/apt.key" && gpg --export >"$1/apt.pub" && gpgconf --kill all
+}
 
 mkdir -p "$cache"
 exec 9>"$cache/lock"
 flock --timeout 900 9
 inputs=(CHANGELOG.md Cargo.lock LICENSE cli/examples examples packaging testbed/src/lab/servers/release.sh)
-sums=$(cksum <"$binary" && find "${inputs[@]}" -type f ! -path 'packaging/test*' -exec cksum {} +)
+sums=$(cksum <"$binary" && find "${inputs[@]}" -type f -exec cksum {} +)
 folder=$cache/$(sort <<<"$sums" | sha256sum | cut -c1-16)
 
 if [ ! -d "$folder" ]; then
