@@ -24,7 +24,8 @@ impl State {
         app.dismissed.extend(is_dismissed.then(|| id.clone()));
         if app.dismissed.len() > MOST_DISMISSED {
             return Err(Rejected::conflict(format!(
-                "{name} has {MOST_DISMISSED} dismissed findings, the limit; bring one back with `pontoon finding restore`"
+                "{name} has {MOST_DISMISSED} dismissed findings, the limit; \
+                 bring one back with `pontoon finding restore`"
             )));
         }
         self.put_app(app);
