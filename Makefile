@@ -1,7 +1,7 @@
 .DEFAULT_GOAL := help
 .PHONY: help demo program test-binaries test-images test next-level agent-tests released test-slow
-.PHONY: test-arm64 test-compose test-apps scenarios torture verify nightly sim model fuzz setup images build dist package
-.PHONY: release client-macos publish ci advisories check lint rustdoc book fix bench soak
+.PHONY: test-arm64 test-compose test-apps scenarios torture verify nightly sim model fuzz setup images build dist
+.PHONY: package release client-macos publish ci advisories check lint rustdoc book fix bench soak
 
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
