@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use anyhow::{Context, Result, bail};
 use pontoon_testbed::lab::images::Engine;
-use pontoon_testbed::lab::{Bucket, Site};
+use pontoon_testbed::lab::{Bucket, Pace, Site};
 use pontoon_testbed::skip;
 use pontoon_testbed::world::{Scenario, Settings, run_scenarios};
 use rand::SeedableRng;
@@ -104,6 +104,7 @@ pub fn settings(folder: &str) -> Option<Settings> {
     can_run.then_some(Settings {
         sites: 3,
         engine: Engine::Stable,
+        pace: Pace::Relaxed,
         home: None,
         replicas: 3,
         ledger_moves: false,

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use pontoon_testbed::lab::Site;
+use pontoon_testbed::lab::{Pace, Site};
 use pontoon_testbed::torture::{self, Schedule};
 use pontoon_testbed::world::{self, Settings};
 
@@ -46,7 +46,7 @@ fn seeds() -> Result<()> {
         let sites = sites.unwrap_or(if seed % 5 == 0 { 5 } else { 3 });
         let replicas = if seed % 2 == 0 && sites == 3 && released.is_none() { 2 } else { 3 };
         torture::run(
-            &Settings { sites, seed, replicas, released: released.clone(), ..settings },
+            &Settings { sites, seed, replicas, pace: Pace::Busy, released: released.clone(), ..settings },
             &Schedule::of(seed, faults),
         )?;
     }

@@ -16,7 +16,7 @@ use crate::until;
 const DURATION: Duration = Duration::from_secs(10);
 /// How long a service that must not fail over is watched: twice what a failover takes.
 const WATCHED_FOR: Duration = Duration::from_secs(24);
-/// A standby that is cut off for this long misses about a hundred commits, and its host is not lost yet.
+/// A standby that is cut off for this long misses dozens of commits, and its host is not lost yet.
 const LAG: Duration = Duration::from_secs(4);
 /// Statements that were under way when a fault began have ended after this time.
 const IN_FLIGHT: Duration = Duration::from_secs(2);

@@ -28,7 +28,7 @@ use anyhow::{Result, anyhow};
 use tempfile::TempDir;
 
 use crate::lab::images::Engine;
-use crate::lab::{Api, Bucket, Database, Internet, Journal, Lab, Site};
+use crate::lab::{Api, Bucket, Database, Internet, Journal, Lab, Pace, Site};
 pub use check::Check;
 use labels::LabelWriter;
 use observer::Observer;
@@ -50,6 +50,7 @@ pub struct Settings {
     /// 1, 3 or 5.
     pub sites: usize,
     pub engine: Engine,
+    pub pace: Pace,
     /// The site behind NAT.
     pub home: Option<Site>,
     /// Of the database: 3, or 2 if no two sites fail together, or 1 on one server.
@@ -124,7 +125,7 @@ impl World {
             for mut step in world.clients() {
                 scope.spawn(move || {
                     while !is_over.load(Ordering::Relaxed) {
-                        sleep(step());
+                        sleep(settings.pace.pause(step()));
                     }
                 });
             }

@@ -42,8 +42,8 @@ impl World {
         })?);
         timeline.note(format_args!("the lab is up: {settings:?}"));
         let world = Self {
-            database: Database { ledger: Ledger::default(), lab: Arc::clone(&lab) },
-            journal: Journal::new(Arc::clone(&lab), JOURNAL_PACE),
+            database: Database { ledger: Ledger::new(settings.pace), lab: Arc::clone(&lab) },
+            journal: Journal::new(Arc::clone(&lab), settings.pace.pause(JOURNAL_PACE)),
             internet: Internet::start(&lab.machines)?,
             bucket: Bucket::start(&lab.machines)?,
             api: lab.api()?,

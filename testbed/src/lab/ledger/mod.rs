@@ -19,7 +19,7 @@ use anyhow::{Context, Result, bail};
 pub use history::{Commit, History, Loss};
 pub use session::{Session, Url};
 
-use super::{Site, images};
+use super::{Pace, Site, images};
 use crate::cluster::PATIENCE;
 use crate::until;
 
@@ -52,7 +52,7 @@ pub enum Job {
 
 impl Job {
     /// The pause after a statement that succeeded.
-    fn pace(self) -> Duration {
+    fn pause(self) -> Duration {
         Duration::from_millis(match self {
             Self::Write | Self::WriteAsynchronously => 100,
             Self::ReadPrimary | Self::ReadStandby => 250,
@@ -73,6 +73,7 @@ pub struct Ledger(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
+    pace: Pace,
     apps: Mutex<BTreeMap<Site, SocketAddr>>,
     clients: Mutex<Vec<Client>>,
     last_number: AtomicU64,
@@ -80,6 +81,10 @@ struct Shared {
 }
 
 impl Ledger {
+    pub fn new(pace: Pace) -> Self {
+        Self(Arc::new(Shared { pace, ..Shared::default() }))
+    }
+
     /// Says where a site's app listens.
     pub fn set_app(&self, site: Site, address: SocketAddr) {
         self.0.apps.lock().unwrap().insert(site, address);
@@ -173,7 +178,7 @@ impl Client {
                 Ok(()) => {
                     history.last_success.insert(self, sent);
                     history.last_error.remove(&self);
-                    self.job.pace()
+                    shared.pace.pause(self.job.pause())
                 }
                 Err(error) => {
                     history.last_error.insert(self, format!("{error:#}"));
