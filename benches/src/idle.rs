@@ -44,7 +44,7 @@ pub(crate) fn run() -> Result<()> {
     let lab = Lab::start(&Options {
         sources: vec![app.clone()],
         installed: Some(Installed::everywhere(binary::pontoon()?)),
-        ..Options::default()
+        ..Options::measured()
     })?;
     Site::THREE.into_iter().try_for_each(|site| lab.join(site, Role::Balancer))?;
     lab.ok(&["deploy", app.to_str().context("a path that is not UTF-8")?])?;

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::api;
 use crate::cluster::PATIENCE;
-use crate::disk::Disk;
+use crate::disk::{Disk, Syncs};
 use crate::ports::free_ports;
 use crate::process::Process;
 use crate::proxy::{Link, Proxy};
@@ -75,7 +75,12 @@ impl Controllers {
         let mut disks = Vec::new();
         for (at, file) in files.controllers.iter().enumerate() {
             if let Some(mib) = kind.disk_mib {
-                disks.push(Disk::mount(&folder.path().join(format!("disk-{at}")), mib, &file.data_dir)?);
+                disks.push(Disk::mount(
+                    &folder.path().join(format!("disk-{at}")),
+                    mib,
+                    &file.data_dir,
+                    Syncs::ToDevice,
+                )?);
             }
         }
         let proxies = if kind.proxied { proxies(&layout)? } else { BTreeMap::new() };

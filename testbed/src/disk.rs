@@ -14,22 +14,32 @@ use nix::fcntl::posix_fallocate;
 const CGROUP_V1: &str = "/sys/fs/cgroup/blkio";
 const CGROUP_V2: &str = "/sys/fs/cgroup";
 
+/// How far a sync goes. [`Disk::unplug`] drops the same data with both.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Syncs {
+    /// It takes as long as on this machine's own disk.
+    ToDevice,
+    /// Into this machine's page cache, which is several times faster.
+    ToCache,
+}
+
 /// A mounted file system, which is unmounted when dropped: end the processes that use it first.
 #[derive(Debug)]
 pub struct Disk {
     image: PathBuf,
     mounted: PathBuf,
     device: String,
+    syncs: Syncs,
 }
 
 impl Disk {
     /// Creates an image of `mib` MiB and mounts it on `folder`, which must exist.
-    pub fn mount(image: &Path, mib: u64, folder: &Path) -> Result<Self> {
+    pub fn mount(image: &Path, mib: u64, folder: &Path, syncs: Syncs) -> Result<Self> {
         fs::File::create(image)?.set_len(mib * 1024 * 1024)?;
         run("mkfs.ext4", &["-q", "-F", "-m", "0", "-E", "lazy_journal_init=1,nodiscard", utf8(image)?])?;
-        mount(image, folder)?;
+        mount(image, folder, syncs)?;
         // From here on, `drop` unmounts it whatever happens.
-        let mut disk = Self { image: image.into(), mounted: folder.into(), device: String::new() };
+        let mut disk = Self { image: image.into(), mounted: folder.into(), device: String::new(), syncs };
         disk.device = run("findmnt", &["-n", "-o", "MAJ:MIN", "--mountpoint", utf8(folder)?])?.trim().to_owned();
         fs::remove_dir(disk.mounted.join("lost+found"))?;
         disk.sync()?;
@@ -40,7 +50,7 @@ impl Disk {
     pub fn unplug(&self) -> Result<()> {
         run("python3", &["-c", include_str!("unplug.py"), utf8(&self.mounted)?])?;
         self.detach()?;
-        mount(&self.image, &self.mounted)
+        mount(&self.image, &self.mounted, self.syncs)
     }
 
     /// Copies the disk at one instant, as a provider's snapshot does. Writes wait meanwhile.
@@ -54,7 +64,7 @@ impl Disk {
     pub fn restore_snapshot(&self) -> Result<()> {
         self.detach()?;
         copy(&self.snapshot(), &self.image)?;
-        mount(&self.image, &self.mounted)
+        mount(&self.image, &self.mounted, self.syncs)
     }
 
     fn snapshot(&self) -> PathBuf {
@@ -86,7 +96,7 @@ impl Disk {
         let folder = tempfile::tempdir()?;
         let (image, mounted) = (folder.path().join("image"), folder.path().join("mounted"));
         fs::create_dir(&mounted)?;
-        Self::mount(&image, 8, &mounted).map(drop)
+        Self::mount(&image, 8, &mounted, Syncs::ToCache).map(drop)
     }
 
     fn ballast(&self) -> PathBuf {
@@ -161,9 +171,17 @@ impl Drop for Slow {
     }
 }
 
-fn mount(image: &Path, folder: &Path) -> Result<()> {
-    // Otherwise ext4 syncs a file that replaces another, which no program may count on.
-    run("mount", &["-o", "loop,noinit_itable,noauto_da_alloc", utf8(image)?, utf8(folder)?]).map(drop)
+/// Unmounts the disks that a killed test has left directly in `folder`.
+pub(crate) fn unmount_all_in(folder: &Path) -> Result<()> {
+    let mounted = run("findmnt", &["--list", "--noheadings", "--output=TARGET"])?;
+    let mut left = mounted.lines().filter(|path| Path::new(path).parent() == Some(folder));
+    left.try_for_each(|path| run("umount", &[path]).map(drop))
+}
+
+fn mount(image: &Path, folder: &Path, syncs: Syncs) -> Result<()> {
+    // Without noauto_da_alloc, ext4 syncs a file that replaces another, which no program may count on.
+    let options = format!("loop,noinit_itable,noauto_da_alloc,barrier={}", u8::from(syncs == Syncs::ToDevice));
+    run("mount", &["-o", &options, utf8(image)?, utf8(folder)?]).map(drop)
 }
 
 fn copy(from: &Path, to: &Path) -> Result<()> {
@@ -199,7 +217,7 @@ mod tests {
         let folder = tempfile::tempdir()?;
         let mounted = folder.path().join("mounted");
         fs::create_dir(&mounted)?;
-        let disk = Disk::mount(&folder.path().join("image"), 8, &mounted)?;
+        let disk = Disk::mount(&folder.path().join("image"), 8, &mounted, Syncs::ToCache)?;
         let mut file = fs::File::create(mounted.join("file"))?;
         file.write_all(b"synced")?;
         file.sync_all()?;

@@ -74,7 +74,7 @@ fn measure(orchestrator: &dyn Orchestrator) -> Result<Figures> {
     fs::write(source.path().join("pontoon.toml"), manifest)?;
     // Machines that ran the same file would share its pages.
     let installed = Some(Installed::everywhere(binary::pontoon()?));
-    let lab = &Lab::start(&Options { sources: vec![source.path().into()], installed, ..Options::default() })?;
+    let lab = &Lab::start(&Options { sources: vec![source.path().into()], installed, ..Options::measured() })?;
     orchestrator.set_up(lab, &source.path().to_string_lossy())?;
     // Returns how long it has taken.
     let scale = |count| {

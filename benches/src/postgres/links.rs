@@ -13,7 +13,7 @@ const PUBLISHED_PORT: u16 = 15432;
 
 /// `pgbench --select-only` with one client, on the database's host and on another.
 pub fn run() -> Result<()> {
-    Database::run(Options::default(), 1, |database| {
+    Database::run(Options::measured(), 1, |database| {
         let (lab, machines) = (&database.lab, &database.lab.machines);
         database.ledger.stop_clients();
         let inspect = |site, app: &str, format: &str| -> Result<String> {

@@ -48,7 +48,7 @@ fn measure_pauses(
 
 /// The loss of the primary's site, and a switchover.
 pub fn failover() -> Result<()> {
-    Database::run(Options::default(), 3, |database| {
+    Database::run(Options::measured(), 3, |database| {
         let lose_site = |leader| Ok(Fault::PowerOff(Primary, leader).run(database, 0)?.pause);
         let switch_over = || {
             let outcome = Fault::Restart.run(database, 0)?;
@@ -75,7 +75,7 @@ pub fn patroni() -> Result<()> {
 
 /// What 30 ms between the sites add to a commit.
 pub fn commit() -> Result<()> {
-    Database::run(Options::default(), 3, |database| {
+    Database::run(Options::measured(), 3, |database| {
         let primary = database.until_healthy()?.primary()?;
         let (machines, other) = (&database.lab.machines, primary.others()[0]);
         database.ledger.session(primary, Url::Primary)?.query("CREATE TABLE timed (at timestamptz)")?;
@@ -106,7 +106,7 @@ pub fn commit() -> Result<()> {
 
 /// The writes that are lost when all three members are, and the service is restored.
 pub fn restore() -> Result<()> {
-    Database::run(Options::default(), 3, |database| {
+    Database::run(Options::measured(), 3, |database| {
         let (lab, mut lost, mut known) = (&database.lab, Vec::new(), Default::default());
         lab.ok(&["backups", "set", Lab::SHARE])?;
         for run in 0..RUNS as u64 {

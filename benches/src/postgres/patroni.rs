@@ -5,6 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use pontoon_testbed::disk::Syncs;
 use pontoon_testbed::lab::ledger::{self, Job, Ledger};
 use pontoon_testbed::lab::{Hardware, Leader, Machines, Site, images};
 use pontoon_testbed::{http, until};
@@ -38,6 +39,7 @@ impl Patroni {
             sites: Site::THREE.into(),
             volumes: vec![format!("{}:/app:ro", ledger::app().display())],
             data_folder: "/data",
+            syncs: Syncs::ToDevice,
         })?;
         let patroni = Self { ledger: Ledger::default(), machines };
         patroni.start_etcd()?;

@@ -217,7 +217,7 @@ pub fn files() -> Result<()> {
 
 /// The site with the volume and the Raft leader loses power, just before the next update.
 pub fn failover() -> Result<()> {
-    Journal::run(lab::Options::default(), |journal| {
+    Journal::run(lab::Options::measured(), |journal| {
         let (lab, mut down, mut lost) = (&journal.lab, Vec::new(), Vec::new());
         for _ in 0..RUNS {
             let (site, _) = journal.sites()?;

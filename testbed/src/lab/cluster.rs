@@ -19,6 +19,7 @@ use super::images::Engine;
 use super::machines::in_parallel;
 use super::{Api, Bucket, Hardware, Home, Machines, Site, images};
 use crate::cluster::{Output, PATIENCE, output_of};
+use crate::disk::Syncs;
 use crate::{binary, until};
 
 const REST_PORT: u16 = 7700;
@@ -48,6 +49,19 @@ pub struct Options {
     pub installed: Option<Installed>,
     /// Whether [`Lab::set_clock`] works.
     pub settable_clocks: bool,
+    /// Whether syncs take their real time, and a [`super::Database`] has busy clients.
+    pub is_measured: bool,
+}
+
+impl Options {
+    /// For benchmarks.
+    pub fn measured() -> Self {
+        Self { is_measured: true, ..Self::default() }
+    }
+
+    fn syncs(&self) -> Syncs {
+        if self.is_measured { Syncs::ToDevice } else { Syncs::ToCache }
+    }
 }
 
 /// Another binary, of which each machine gets its own copy. Some roles run it until [`Lab::upgrade`].
@@ -122,8 +136,13 @@ impl Lab {
         let mut controllers = if options.five_sites { Site::FIVE.to_vec() } else { Site::THREE.to_vec() };
         controllers.truncate(options.most_sites.unwrap_or(usize::MAX));
         let sites = controllers.iter().copied().chain(options.spare_host.then_some(Site::D)).collect();
-        let machines =
-            Machines::start(&Hardware { image: image.clone(), sites, volumes, data_folder: "/var/lib/pontoon" })?;
+        let machines = Machines::start(&Hardware {
+            image: image.clone(),
+            sites,
+            volumes,
+            data_folder: "/var/lib/pontoon",
+            syncs: options.syncs(),
+        })?;
         options.homes.iter().try_for_each(|site| Home::of(&machines, *site).create(&image))?;
         let installed = options.installed.as_ref();
         installed.map(|installed| fs::copy(&installed.binary, share.join("installed"))).transpose()?;

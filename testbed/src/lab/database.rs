@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::cluster::print_log;
 use super::ledger::{self, Job, Ledger, Url};
-use super::{Lab, Options, Site, images};
+use super::{Lab, Options, Pace, Site, images};
 use crate::api::parsed;
 use crate::cluster::PATIENCE;
 use crate::until;
@@ -79,7 +79,8 @@ impl Database {
         let begun = Instant::now();
         let sources =
             [&options.sources[..], &[images::in_repository("images/services/postgres"), ledger::app()]].concat();
-        let database = Self { ledger: Ledger::default(), lab: Lab::start(&Options { sources, ..options })?.into() };
+        let ledger = Ledger::new(if options.is_measured { Pace::Busy } else { Pace::Relaxed });
+        let database = Self { ledger, lab: Lab::start(&Options { sources, ..options })?.into() };
         eprintln!("the cluster is up after {:.0?}", begun.elapsed());
         let created = database.create(replicas, &ledger::app());
         let created = created.inspect(|()| eprintln!("all clients are served after {:.0?}", begun.elapsed()));

@@ -15,6 +15,7 @@ use serde::Deserialize;
 use super::machines::CAPABILITIES;
 use super::{Hardware, Machines, Site};
 use crate::cluster::{PATIENCE, output_of};
+use crate::disk::Syncs;
 use crate::docker::docker;
 use crate::until;
 
@@ -64,7 +65,8 @@ impl Engine {
     pub fn start_alone(self, images: &[&str]) -> Result<Machines> {
         let image = self.machine()?;
         let volumes = vec![format!("{}:/seed:ro", seed(&image, &[], false, images)?), "/var/lib/docker".into()];
-        let machines = Machines::start(&Hardware { image, sites: vec![Site::A], volumes, data_folder: "/srv" })?;
+        let hardware = Hardware { image, sites: vec![Site::A], volumes, data_folder: "/srv", syncs: Syncs::ToCache };
+        let machines = Machines::start(&hardware)?;
         self.start(&machines, Site::A)?;
         Ok(machines)
     }

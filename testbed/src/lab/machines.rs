@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::network::{Addresses, Network};
 use super::{Site, freezer, images};
-use crate::disk::Disk;
+use crate::disk::{Disk, Syncs, unmount_all_in};
 use crate::docker::docker;
 use crate::until;
 
@@ -44,6 +44,7 @@ pub struct Hardware {
     pub volumes: Vec<String>,
     /// The folder that gets a disk of its own on each machine. Only that can be filled, and loses unsynced data in a power cut.
     pub data_folder: &'static str,
+    pub syncs: Syncs,
 }
 
 /// A machine's first process.
@@ -111,13 +112,14 @@ impl Machines {
         let owner = Owner(format!("{}-{}", std::process::id(), LABS.fetch_add(1, Ordering::Relaxed)));
         let network =
             Network::create(&owner.prefix(), &owner.label(), &images::machine()?, &hardware.sites, addresses)?;
-        let (off, disks, folder) = (Mutex::default(), BTreeMap::new(), tempfile::tempdir()?);
+        let (off, disks, folder) = (Mutex::default(), BTreeMap::new(), TempDir::with_prefix(owner.folder_prefix())?);
         let mut machines = Self { owner, network, hardware: hardware.clone(), init, off, disks, folder, begun };
         for &site in &hardware.sites {
             fs::create_dir(machines.logs(site))?;
             let mounted = machines.disk_folder(site);
             fs::create_dir(&mounted)?;
-            machines.disks.insert(site, Disk::mount(&mounted.with_extension("ext4"), init.disk_mib(), &mounted)?);
+            let disk = Disk::mount(&mounted.with_extension("ext4"), init.disk_mib(), &mounted, hardware.syncs)?;
+            machines.disks.insert(site, disk);
         }
         in_parallel(&hardware.sites, |site| machines.create(site))?;
         Ok(machines)
@@ -275,6 +277,10 @@ impl Owner {
         format!("pontoon-lab-{}", self.0)
     }
 
+    fn folder_prefix(&self) -> String {
+        format!("{}.", self.prefix())
+    }
+
     fn label(&self) -> String {
         format!("{LABEL}={}", self.0)
     }
@@ -304,7 +310,24 @@ fn remove_abandoned() -> Result<()> {
     let labs = docker(&["network", "ls", &format!("--filter=label={LABEL}"), &format])?;
     for lab in labs.lines().collect::<BTreeSet<_>>() {
         if lab.split_once('-').is_some_and(|(pid, _)| !Path::new("/proc").join(pid).exists()) {
-            drop(Owner(lab.to_owned()));
+            let owner = Owner(lab.to_owned());
+            let prefix = owner.folder_prefix();
+            drop(owner);
+            // Another lab may be removing them too.
+            if let Err(error) = remove_folders(&prefix) {
+                eprintln!("disks of the lab {lab} are left: {error:#}");
+            }
+        }
+    }
+    Ok(())
+}
+
+fn remove_folders(prefix: &str) -> Result<()> {
+    for entry in fs::read_dir(std::env::temp_dir())? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(prefix) {
+            unmount_all_in(&entry.path())?;
+            fs::remove_dir_all(entry.path())?;
         }
     }
     Ok(())

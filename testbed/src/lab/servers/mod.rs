@@ -13,6 +13,7 @@ pub use self::software::{Docker, Release};
 use super::cluster::print_log;
 use super::machines::{Init, in_parallel};
 use super::{Addresses, Hardware, Home, Machines, Role, Shell, Site, images};
+use crate::disk::Syncs;
 use crate::skip;
 
 /// What differs between labs of servers.
@@ -51,6 +52,7 @@ impl Servers {
             volumes: vec![format!("{seed}:/seed:ro")],
             // An empty server has no /var/lib/pontoon.
             data_folder: "/var/lib",
+            syncs: Syncs::ToCache,
         };
         let servers = Self { machines: Machines::start_with(&hardware, Init::Systemd, options.addresses)?, release };
         servers.equip_laptop()?;
