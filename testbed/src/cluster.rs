@@ -278,6 +278,12 @@ impl Cluster {
             .collect()
     }
 
+    /// The files of all controllers' blobs.
+    pub fn blob_paths(&self) -> Vec<PathBuf> {
+        let files = self.files.controllers.iter().flat_map(|file| files_under(&file.data_dir.join("blobs")));
+        files.map(|entry| entry.path()).collect()
+    }
+
     /// What the blobs of the first controller take.
     pub fn blob_bytes(&self) -> u64 {
         let files = files_under(&self.files.controllers[0].data_dir.join("blobs"));

@@ -1,4 +1,4 @@
-//! A TCP proxy between two processes, which can cut the link in either direction or delay it.
+//! A TCP proxy between two processes, which can cut, delay or throttle the link in either direction.
 //!
 //! A cut link behaves like one that loses all packets: connections stay open but nothing arrives, and new connections
 //! are not completed. After the cut ends, data in flight still arrives, late, as if TCP had sent it again.
@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// Maximum number of bytes read at once.
 const CHUNK: usize = 16 * 1024;
@@ -31,6 +31,8 @@ const MAX_CONNECTIONS: usize = 256;
 pub struct Direction {
     pub cut: bool,
     pub delay: Duration,
+    /// The most that each connection carries.
+    pub bytes_per_second: Option<u32>,
 }
 
 /// Both directions of a link.
@@ -139,6 +141,10 @@ async fn pump(
             if receiving.wait_for(|link| !direction(link).cut).await.is_err() {
                 break;
             }
+            let limit = direction(&receiving.borrow()).bytes_per_second;
+            if let Some(limit) = limit {
+                sleep(Duration::from_secs(chunk.len() as u64) / limit).await;
+            }
             to.write_all(&chunk).await?;
         }
         // The end of the stream is delayed and held back like data.
@@ -201,7 +207,7 @@ mod tests {
     #[test]
     fn a_delay_is_paid_in_each_direction() {
         let (proxy, mut stream) = echo();
-        let delay = Direction { cut: false, delay: Duration::from_millis(60) };
+        let delay = Direction { delay: Duration::from_millis(60), ..Direction::default() };
         proxy.change(|link| *link = Link { to_target: delay, from_target: delay });
         let begun = std::time::Instant::now();
         stream.write_all(&[1]).unwrap();

@@ -1,9 +1,13 @@
 //! A cluster that stores backups of itself, in a folder and in a bucket.
 
+use std::fs;
+use std::process::Command;
+
 use anyhow::{Context, Result, ensure};
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::ports::free_ports;
 use pontoon_testbed::process::Process;
+use pontoon_testbed::proxy::Proxy;
 use pontoon_testbed::s3::S3;
 use pontoon_testbed::{Cluster, Options, app, skip, until};
 
@@ -73,7 +77,7 @@ fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
 
     // Another target gets the same passphrase.
     let disk = folder.path().join("disk");
-    std::fs::create_dir(&disk)?;
+    fs::create_dir(&disk)?;
     let disk = disk.to_str().context("path")?;
     let again = cluster.json(&["backups", "set", disk])?;
     ensure!(again == set, "{again}");
@@ -107,11 +111,11 @@ fn temporary_keys_and_a_bucket_with_versioning(cluster: &Cluster, store: &S3, pa
 fn a_copy_for_a_drill_leaves_the_backups_of_the_real_cluster_alone() -> Result<()> {
     let (cluster, folder) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
     let path = |name: &str| folder.path().join(name).display().to_string();
-    std::fs::create_dir(path("target"))?;
+    fs::create_dir(path("target"))?;
     let passphrase =
         cluster.json(&["backups", "set", &path("target")])?["passphrase"].as_str().context("a passphrase")?.to_owned();
     cluster.json(&["backups", "now"])?;
-    let said = |command: &mut std::process::Command| -> Result<(bool, String)> {
+    let said = |command: &mut Command| -> Result<(bool, String)> {
         let output = command.env("PONTOON_PASSPHRASE", &passphrase).output()?;
         Ok((output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()))
     };
@@ -153,4 +157,62 @@ fn a_copy_for_a_drill_leaves_the_backups_of_the_real_cluster_alone() -> Result<(
     let (restored, text) = restore("new", &["--writer", "original"])?;
     ensure!(restored && text.contains("with 1 app,"), "{text}");
     Ok(())
+}
+
+#[test]
+fn the_latest_state_does_not_wait_for_a_slow_bundle() -> Result<()> {
+    if !skip::python_tools_or_skip("backups over a slow line") {
+        return Ok(());
+    }
+    let (cluster, folder) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
+    let store = S3::start(folder.path(), "backups")?;
+    let (line, url) = (Proxy::start(store.address)?, "s3://backups/home");
+    let endpoint = format!("--endpoint=http://{}", line.address());
+    let (_, said) = run(&cluster, &store, "", &["backup", "set", url, &endpoint, "-o", "json"])?;
+    let set: serde_json::Value = serde_json::from_str(&said).context(said)?;
+    let passphrase = set["passphrase"].as_str().context("a passphrase")?;
+    cluster.json(&["backup", "now"])?;
+
+    // The bundle takes 200 s.
+    line.change(|link| link.to_target.bytes_per_second = Some(10_000));
+    let source = app::copy_of(APP, folder.path())?;
+    fs::write(source.join("ballast"), Vec::<u8>::from_iter(rand::random_iter().take(2_000_000)))?;
+    cluster.run(&["deploy", source.to_str().context("path")?])?.ok()?;
+    until_a_new_app_is_restored(&cluster, |to| {
+        Ok(run(&cluster, &store, passphrase, &["restore", url, "--data-dir", to])?.1)
+    })
+}
+
+#[test]
+fn the_latest_state_does_not_wait_for_a_damaged_bundle() -> Result<()> {
+    let (cluster, target) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
+    let url = target.path().to_str().context("path")?;
+    cluster.run(&["deploy", app::example(APP).to_str().context("path")?])?.ok()?;
+    cluster.until_bundles_everywhere(APP)?;
+    let set = cluster.json(&["backup", "set", url])?;
+    let passphrase = set["passphrase"].as_str().context("a passphrase")?;
+    let latest = until("the first latest state", PATIENCE, || {
+        let found =
+            Command::new("find").args([url, "-path", "*-latest/*.backup", "-printf", "%h", "-quit"]).output()?;
+        ensure!(!found.stdout.is_empty(), "there is none");
+        Ok(String::from_utf8(found.stdout)?)
+    })?;
+
+    cluster.blob_paths().iter().try_for_each(|path| fs::write(path, "damaged"))?;
+    fs::remove_dir_all(format!("{latest}/bundles"))?;
+    until_a_new_app_is_restored(&cluster, |to| {
+        let mut restore = cluster.command(&["restore", url, "--data-dir", to])?;
+        let said = restore.env("PONTOON_PASSPHRASE", passphrase).output()?;
+        Ok(String::from_utf8([said.stdout, said.stderr].concat())?)
+    })
+}
+
+/// `restore` gets an empty folder, and returns all that the command said.
+fn until_a_new_app_is_restored(cluster: &Cluster, restore: impl Fn(&str) -> Result<String>) -> Result<()> {
+    cluster.run(&["app", "create", "newer"])?.ok()?;
+    until("a state with the newer app", 2 * PATIENCE, || {
+        let said = restore(&tempfile::tempdir()?.path().to_string_lossy())?;
+        ensure!(said.contains("with 2 apps"), "{said}");
+        Ok(())
+    })
 }

@@ -2,13 +2,10 @@
 //! bucket, and later the laptop's SSH server.
 
 use std::fs;
-use std::process::Command;
 
 use anyhow::{Result, ensure};
-use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::lab::servers::{Options, Servers};
 use pontoon_testbed::lab::{Addresses, Bucket, Shell, Site};
-use pontoon_testbed::until;
 
 use super::{back_up_to, default_domain, interrupt, visit};
 
@@ -140,10 +137,7 @@ impl Journey<'_> {
 
     fn an_interrupted_rescue_loses_less_than_a_minute(&self) -> Result<()> {
         let Self { servers, laptop, .. } = self;
-        // A state waits for the bundles of its releases. So the next one may be older than the last deploy.
-        self.until_state_is_stored()?;
         laptop.until(sql("copy (select max(at) - min(at) > '65 s' from ticks) to stdout") + " | grep -x t")?;
-        self.until_state_is_stored()?;
         let lost_at: i64 = laptop.output("date +%s")?.parse()?;
         servers.machines.power_off(&[OLD])?;
         laptop.ok("systemctl stop ticks")?;
@@ -197,19 +191,6 @@ impl Journey<'_> {
         self.laptop.ok(format!("{rescue} root@{second} --site north,south --fence --context two"))?;
         self.has_everything(SPARE, "apps.test", "")?;
         self.laptop.ok(visit(second, "shop.example.test"))
-    }
-
-    fn until_state_is_stored(&self) -> Result<()> {
-        let newest = || {
-            let mut find = Command::new("find");
-            let found = find.arg(self.bucket.folder()).args(["-path", "*-latest/*.backup/xl.meta"]).output()?;
-            anyhow::Ok(String::from_utf8(found.stdout)?.lines().max().map(str::to_owned))
-        };
-        let before = newest()?;
-        until("a newer state in the bucket", 5 * PATIENCE, || {
-            ensure!(newest()? > before, "it has {before:?}");
-            Ok(())
-        })
     }
 
     /// The command.

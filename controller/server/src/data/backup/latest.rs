@@ -2,6 +2,7 @@
 //! restore the data of yesterday.
 //!
 //! It is a backup without bundles, in a folder of its own. Bundles are files beside it, so that each is sent once.
+//! The state does not wait long for them: an app whose bundle is missing can be deployed again, but lost data cannot.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
@@ -11,10 +12,11 @@ use std::time::Duration;
 use pontoon_backup::seal::{SecretString, open_from};
 use pontoon_core::State;
 use pontoon_core::command::NoteLatestBackup;
+use pontoon_kit::CancellationToken;
 use pontoon_model::{BackupsRow, Digest};
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::io::ReaderStream;
 
 use super::task::{BackupMaker, CHECK_EVERY, PATIENCE};
@@ -23,6 +25,8 @@ use crate::leader::{LeaderTask, Term};
 
 /// With the 20 s between two chunks of WAL, the loss of all sites costs less than a minute of a database's writes.
 const INTERVAL: Duration = Duration::from_secs(30);
+/// How long a state waits for its new bundles.
+const BUNDLES_GRACE: Duration = Duration::from_secs(5);
 /// A failure is reported when it has happened this often in a row.
 const REPORTED_AFTER: u32 = 3;
 const READ_AT_ONCE: usize = 256 * 1024;
@@ -83,7 +87,7 @@ impl LeaderTask for LatestKeeper {
             let row = state.backups().filter(|row| row.progress.last.is_some() && state.is_target_open());
             let Some(row) = row.filter(|_| stored != Some(state.index()) && Instant::now() >= due) else { continue };
             due = Instant::now() + INTERVAL - CHECK_EVERY;
-            let result = term.uninterrupted(self.store(&state, row)).await;
+            let result = async { Round::new(&self.0, term, &state, row)?.run().await }.await;
             (stored, failures) = result.as_ref().map_or((None, failures + 1), |index| (Some(*index), 0));
             let error = result.err().map(|error| error.to_string());
             if let Some(error) = &error {
@@ -98,41 +102,119 @@ impl LeaderTask for LatestKeeper {
     }
 }
 
-impl LatestKeeper {
-    /// What is there stays until its replacement has been read back. Returns the index of the state that it stored.
-    async fn store(&self, before: &State, row: &BackupsRow) -> Result<u64, TargetError> {
-        let maker = &self.0;
+/// Brings the folder of the latest state up to date.
+struct Round<'a> {
+    maker: &'a BackupMaker,
+    term: &'a Term,
+    /// The state at the start, and its `row`.
+    before: &'a State,
+    row: &'a BackupsRow,
+    latest: Target,
+    passphrase: SecretString,
+}
+
+impl<'a> Round<'a> {
+    fn new(
+        maker: &'a BackupMaker,
+        term: &'a Term,
+        before: &'a State,
+        row: &'a BackupsRow,
+    ) -> Result<Self, TargetError> {
         let (target, passphrase) = Target::with_passphrase(&row.target, &maker.sealing)?;
         let cluster = before.trust().founding().map_or("", |founding| &founding.cluster);
         let latest = folder(&target.place_of(&before.backup_writer().folder), cluster);
-        // What was there before the claim is older, whatever the time in its name says.
-        let earlier = latest.list(None).await?;
-        maker.claim_target(row).await?;
-        let (state, at) = (maker.feed.snapshot(), maker.feed.now());
-        let source =
-            Source::new(state.clone(), &maker.sealing, None, PATIENCE).map_err(|error| TargetError::local(&error))?;
-        let bundles = Arc::new(Bundles::list(&latest, passphrase.clone()).await?);
-        let wanted = if row.target.bundles { state.kept_blobs() } else { BTreeSet::new() };
-        for digest in wanted.difference(&bundles.stored) {
-            self.store_bundle(&bundles, *digest).await?;
-        }
-        let stored = maker.store(&latest, source, at, passphrase).await?;
-        for backup in earlier.iter().filter(|backup| backup.name != stored.name) {
-            latest.remove(&backup.name).await?;
-        }
+        Ok(Self { maker, term, before, row, latest, passphrase })
+    }
+
+    /// Returns the index of a state that needs no further round.
+    async fn run(&self) -> Result<u64, TargetError> {
+        let bundles = Arc::new(Bundles::list(&self.latest, self.passphrase.clone()).await?);
+        let all_sent = CancellationToken::new();
+        let sending = async {
+            let sent = self.store_new_bundles(&bundles).await;
+            all_sent.cancel();
+            sent
+        };
+        let (sent, ()) = tokio::join!(sending, self.store_states_until(&all_sent));
+        let state = self.term.uninterrupted(self.store_state()).await?;
+        let wanted = self.bundles_of(&state);
         for digest in bundles.stored.difference(&wanted) {
             bundles.folder.remove(&digest.to_string()).await?;
         }
-        Ok(state.index())
+        sent?;
+        let has_all_bundles = wanted.is_subset(&self.bundles_of(self.before));
+        Ok(if has_all_bundles { state.index() } else { self.before.index() })
+    }
+
+    /// Fails if this round may no longer write where it began, as after a fence.
+    fn current_state(&self) -> Result<Arc<State>, TargetError> {
+        let state = self.maker.feed.snapshot();
+        let is_same_place = state.backups().is_some_and(|row| row.target.url == self.row.target.url)
+            && state.backup_writer().folder == self.before.backup_writer().folder;
+        if !is_same_place || !state.is_target_open() {
+            return Err(TargetError::Refused(format!("this cluster no longer writes to {}", self.latest.url())));
+        }
+        Ok(state)
+    }
+
+    fn bundles_of(&self, state: &State) -> BTreeSet<Digest> {
+        if self.row.target.bundles { state.kept_blobs() } else { BTreeSet::new() }
+    }
+
+    async fn store_states_until(&self, all_sent: &CancellationToken) {
+        let mut due = Instant::now() + BUNDLES_GRACE;
+        while timeout_at(due, all_sent.cancelled()).await.is_err() {
+            due = Instant::now() + INTERVAL;
+            if let Err(error) = self.term.uninterrupted(self.store_state()).await {
+                tracing::warn!(%error, "the latest state was not stored ahead of its bundles; trying again");
+            }
+        }
+    }
+
+    /// What is there stays until its replacement has been read back.
+    async fn store_state(&self) -> Result<Arc<State>, TargetError> {
+        // What was there before the claim is older, whatever the time in its name says.
+        let earlier = self.latest.list(None).await?;
+        self.claim().await?;
+        let (state, at) = (self.current_state()?, self.maker.feed.now());
+        let source = Source::new(state.clone(), &self.maker.sealing, None, PATIENCE);
+        let source = source.map_err(|error| TargetError::local(&error))?;
+        let stored = self.maker.store(&self.latest, source, at, self.passphrase.clone()).await?;
+        for backup in earlier.iter().filter(|backup| backup.name != stored.name) {
+            self.latest.remove(&backup.name).await?;
+        }
+        Ok(state)
+    }
+
+    async fn claim(&self) -> Result<(), TargetError> {
+        self.current_state()?;
+        self.maker.claim_target(self.row).await
+    }
+
+    /// A damaged bundle holds up no other.
+    async fn store_new_bundles(&self, bundles: &Arc<Bundles>) -> Result<(), TargetError> {
+        let wanted = self.bundles_of(self.before);
+        if !wanted.is_subset(&bundles.stored) {
+            self.claim().await?;
+        }
+        let mut damage = None;
+        for digest in wanted.difference(&bundles.stored) {
+            self.current_state()?;
+            match self.term.uninterrupted(self.store_bundle(bundles, *digest)).await {
+                Err(error @ TargetError::Content(_)) => damage = Some(error),
+                other => other?,
+            }
+        }
+        damage.map_or(Ok(()), Err)
     }
 
     async fn store_bundle(&self, bundles: &Arc<Bundles>, digest: Digest) -> Result<(), TargetError> {
-        if let Err(error) = self.0.fetcher.ensure(&digest).await {
+        if let Err(error) = self.maker.fetcher.ensure(&digest).await {
             // As in a scheduled backup. A restore says how many are missing.
             tracing::debug!(%error, "a bundle is missing from the backup of the latest state");
             return Ok(());
         }
-        let (blob, file) = self.0.store.read(&digest).await.map_err(|error| TargetError::local(&error))?;
+        let (blob, file) = self.maker.store.read(&digest).await.map_err(|error| TargetError::local(&error))?;
         let (name, bytes) = (digest.to_string(), ReaderStream::with_capacity(file, READ_AT_ONCE));
         bundles.folder.write(&name, bytes, blob.size.0, bundles.passphrase.clone()).await?;
         let reader = Arc::clone(bundles);
