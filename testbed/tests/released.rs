@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::lab::journal::{Content, Writers};
 use pontoon_testbed::lab::ledger::{self, Job, Ledger};
-use pontoon_testbed::lab::{Database, Installed, Journal, Lab, Options, Role, Site, images};
+use pontoon_testbed::lab::{Database, Installed, Journal, Lab, Options, Pace, Role, Site, images};
 use pontoon_testbed::{Load, binary, skip, until};
 
 const ECHO: &str = "testbed/tests/nat/app";
@@ -116,7 +116,7 @@ fn upgrade_from(version: Version) -> Result<()> {
         ..Options::default()
     })?;
     let world = World {
-        database: Database { ledger: Ledger::default(), lab: lab.into() },
+        database: Database { ledger: Ledger::new(Pace::Relaxed), lab: lab.into() },
         journal: Writers::new(JOURNAL_PACE),
     };
     let tested = world.fill(version, &client).and_then(|()| world.upgrade(version));
@@ -158,7 +158,7 @@ impl World {
     fn upgrade(&self, version: Version) -> Result<()> {
         let Database { lab, ledger } = &self.database;
         let balancers = Site::THREE.map(|site| SocketAddr::from((lab.machines.network().address(site), 80)));
-        let (load, begun) = (Load::start_over(&balancers, "echo.lab.test", "/"), Instant::now());
+        let (load, begun) = (Load::start_over(&balancers, "echo.lab.test", "/").relaxed(), Instant::now());
 
         self.roll(Lab::upgrade)?;
         self.check(version.level).context("after the upgrade")?;
