@@ -14,6 +14,12 @@ export PONTOON_COMMIT := $(shell git --git-dir=.git rev-parse HEAD 2>/dev/null |
 # One more than the cores, as many tests wait for containers, elections and timeouts.
 test_threads := $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 
+# The debug binary takes more than half of a lab's processor time, so compiling the other pays for a long run.
+ifdef OPTIMIZED
+export PONTOON_BIN := $(abspath $(target))/release/pontoon
+test-slow test-compose test-apps torture scenarios: build
+endif
+
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
@@ -74,7 +80,7 @@ $(released_binaries)/%:
 		CARGO_TARGET_DIR=$(abspath $(target)) $(program)
 	strip -o $@.new $(target)/debug/pontoon && mv $@.new $@
 
-test-slow: test-images ## the long tests: journeys, scenarios, installations, upgrades; SLICE=0 to 7. Needs root
+test-slow: test-images ## the long tests: journeys, scenarios, installations, upgrades; SLICE=0 to 11. Needs root
 	hack/test-slow.sh $(SLICE)
 
 test-arm64: ## the arm64 package on Debian's arm64 kernel in QEMU: all three roles serve an app. PACKAGE=FILE.deb takes one that is built

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# The long tests, which are those that the default filter in .config/nextest.toml leaves out. They come in eight slices:
-# CI runs one for each landing, and `make verify` runs them all.
+# The long tests, which are those that the default filter in .config/nextest.toml leaves out. They come in slices.
+# The first eight have the scenarios and journeys, and CI runs one of those for each landing. `make verify` runs all.
 #
-# usage: hack/test-slow.sh [SLICE]      one slice, or all
+# usage: hack/test-slow.sh [SLICE…]     these slices side by side, or all
 #        hack/test-slow.sh --nightly    those that no slice has, and many rounds of the tests that have rounds
 #        hack/test-slow.sh --list       the slices, one per line
 set -euo pipefail
@@ -11,13 +11,17 @@ cd "$(dirname "$0")/.."
 # How the names of a slice's tests begin. The last slice also takes every long test that is not named here.
 readonly -a slices=(
     'scenarios::one_server servers::rescue servers::pool findings'
-    'scenarios::two_servers_and_a_home_1 servers::tutorial released::from_1_0 compose'
-    'scenarios::two_servers_and_a_home_2 servers::install disaster'
-    'scenarios::three_sites_1 servers::package older_disks released::from_0_3 git_sync'
-    'scenarios::three_sites_2 servers::signatures nat released::from_0_2 upgrade'
-    'scenarios::three_sites_3 servers::upkeep names services point_in_time'
-    'torture::seeds drill replication volumes'
-    'released::everyday dashboard deploying faults'
+    'scenarios::two_servers_and_a_home_1 servers::signatures'
+    'scenarios::two_servers_and_a_home_2 servers::tutorial'
+    'scenarios::two_servers_and_a_home_3 servers::install'
+    'scenarios::three_sites_1 servers::package'
+    'scenarios::three_sites_2 servers::upkeep'
+    'scenarios::three_sites_3 released::from_1_0'
+    'scenarios::three_sites_4 backups'
+    'torture::seeds disaster drill replication git_sync joining'
+    'released::from_0_2 released::from_0_3 upgrade names nat older_disks'
+    'released::everyday dashboard faults'
+    'compose deploying point_in_time services volumes'
 )
 # Tests of our checks and of the lab itself, the agent's tests on other engines, and what needs Ansible or a gigabyte.
 readonly nightly='torture::each_check lab simulation::tests::planted engines servers::nightly'
@@ -50,7 +54,6 @@ build_binaries() { # SLICE
             upgrade) make next-level ;;
         esac
     done
-    make program
 }
 
 run() { # NAME COMMAND…
@@ -59,22 +62,31 @@ run() { # NAME COMMAND…
     echo "slow tests: $1 took $((SECONDS - from)) s"
 }
 
-run_slice() { # SLICE
-    build_binaries "$1"
-    PONTOON_SIM_FROM=$(($1 * seeds)) PONTOON_SIM_SEEDS=$seeds \
-        run "slice $1" long_tests "($(filter_of "$1")) | test(every_invariant_holds)"
-    PONTOON_HTTP1=hyper run "the balancer with hyper in slice $1" \
-        cargo nextest run --locked --workspace --profile hyper --partition "slice:$(($1 + 1))/${#slices[@]}"
+check_slice() { # SLICE
+    [[ $1 =~ ^(0|[1-9][0-9]?)$ ]] && [ "$1" -lt ${#slices[@]} ] && return
+    echo "test-slow: there is no slice '$1'; hack/test-slow.sh --list shows them" >&2
+    exit 2
+}
+
+run_slices() { # SLICE…
+    local slice filter='test(every_invariant_holds)'
+    for slice; do check_slice "$slice"; done
+    for slice; do
+        build_binaries "$slice"
+        filter+=" | ($(filter_of "$slice"))"
+    done
+    make program
+    PONTOON_SIM_FROM=$(($1 * seeds)) PONTOON_SIM_SEEDS=$(($# * seeds)) run "slice $*" long_tests "$filter"
+    for slice; do
+        PONTOON_HTTP1=hyper run "the balancer with hyper in slice $slice" \
+            cargo nextest run --locked --workspace --profile hyper --partition "slice:$((slice + 1))/${#slices[@]}"
+    done
 }
 
 case ${1:-} in
-    '') for slice in "${!slices[@]}"; do run_slice "$slice"; done ;;
-    [0-7]) run_slice "$1" ;;
+    '') run_slices "${!slices[@]}" ;;
     --nightly) PONTOON_SLOW=1 run "the nightly tests" long_tests "$(named "$nightly") | $with_rounds" ;;
     --list) for slice in "${!slices[@]}"; do echo "$slice ${slices[slice]}"; done ;;
-    *)
-        echo "test-slow: SLICE must be 0 to 7, not '$1'; hack/test-slow.sh --list shows the slices" >&2
-        exit 2
-        ;;
+    *) run_slices "$@" ;;
 esac
 [ ${#failed[@]} -eq 0 ] || { printf 'FAILED slow tests: %s\n' "${failed[@]}" >&2; exit 1; }

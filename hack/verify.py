@@ -80,7 +80,7 @@ class Record:
 def environment() -> dict[str, str]:
     """Without the caller's PONTOON_ and make variables, which could choose another binary or fewer tests."""
     kept = ("PONTOON_RELEASED_DATA", "PONTOON_DEBIAN_MIRROR")
-    dropped = re.compile("PONTOON_.*|MAKEFLAGS|APPS|CASES|FAULTS|ONLY|SEEDS?|SLICE")
+    dropped = re.compile("PONTOON_.*|MAKEFLAGS|APPS|CASES|FAULTS|ONLY|OPTIMIZED|SEEDS?|SLICE")
     own = {name: value for name, value in os.environ.items() if name in kept or not dropped.fullmatch(name)}
     return own | {f"PONTOON_REQUIRE_{name}": "1" for name in REQUIRED.split()}
 

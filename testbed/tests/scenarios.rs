@@ -43,27 +43,37 @@ fn one_server() -> Result<()> {
 
 #[test]
 fn two_servers_and_a_home_1() -> Result<()> {
-    WITH_A_HOME.run_part(1, 2)
+    WITH_A_HOME.run_part(1, 3)
 }
 
 #[test]
 fn two_servers_and_a_home_2() -> Result<()> {
-    WITH_A_HOME.run_part(2, 2)
+    WITH_A_HOME.run_part(2, 3)
+}
+
+#[test]
+fn two_servers_and_a_home_3() -> Result<()> {
+    WITH_A_HOME.run_part(3, 3)
 }
 
 #[test]
 fn three_sites_1() -> Result<()> {
-    THREE_SITES.run_part(1, 3)
+    THREE_SITES.run_part(1, 4)
 }
 
 #[test]
 fn three_sites_2() -> Result<()> {
-    THREE_SITES.run_part(2, 3)
+    THREE_SITES.run_part(2, 4)
 }
 
 #[test]
 fn three_sites_3() -> Result<()> {
-    THREE_SITES.run_part(3, 3)
+    THREE_SITES.run_part(3, 4)
+}
+
+#[test]
+fn three_sites_4() -> Result<()> {
+    THREE_SITES.run_part(4, 4)
 }
 
 impl Cluster {
