@@ -234,37 +234,40 @@ fn a_rotation_keeps_replication_and_fails_if_the_roles_cannot_be_updated(world: 
     database.check()
 }
 
-/// Within half a minute, the kernel has not written by itself what the scripts have changed in the configuration.
 #[test]
-fn a_single_server_starts_after_a_power_loss_right_after_its_creation() -> Result<()> {
+fn a_single_server_survives_a_power_loss_and_gets_standbys() -> Result<()> {
     in_lab(Options::default(), 1, |database| {
-        let lab = &database.lab;
-        let server = database.single_server()?;
-        lab.machines.power_off(&[server])?;
-        lab.machines.power_on(&[server])?;
-        database.until_served_everywhere()?;
-        ensure!(database.ledger.loss()?.is_empty());
-        Ok(())
+        a_single_server_starts_after_a_power_loss_right_after_its_creation(database)?;
+        a_single_server_is_converted_under_load_and_back(database)?;
+        protect_gives_a_single_server_a_standby_that_takes_over(database)
     })
 }
 
-#[test]
-fn a_single_server_is_converted_under_load_and_back() -> Result<()> {
-    in_lab(Options::default(), 1, |database| {
-        let begun = Instant::now();
-        database.lab.ok(&["service", "replicas", Database::NAME, "3"])?;
-        database.until_healthy()?;
-        let pause = database.ledger.history().longest_pause(begun..Instant::now());
-        eprintln!("the conversion paused writes for {pause:.1?}");
-        ensure!(pause < SHORT_PAUSE, "writes paused for {pause:.1?}");
-        Fault::PowerOff(Primary, Elsewhere).run(database, 0)?;
+/// Within half a minute, the kernel has not written by itself what the scripts have changed in the configuration.
+fn a_single_server_starts_after_a_power_loss_right_after_its_creation(database: &Database) -> Result<()> {
+    let lab = &database.lab;
+    let server = database.single_server()?;
+    lab.machines.power_off(&[server])?;
+    lab.machines.power_on(&[server])?;
+    database.until_served_everywhere()?;
+    ensure!(database.ledger.loss()?.is_empty());
+    Ok(())
+}
 
-        database.lab.ok(&["service", "replicas", Database::NAME, "1"])?;
-        database.until_served(&Site::THREE)?;
-        let loss = database.ledger.loss()?;
-        ensure!(loss.is_empty(), "{loss:?}");
-        Ok(())
-    })
+fn a_single_server_is_converted_under_load_and_back(database: &Database) -> Result<()> {
+    let begun = Instant::now();
+    database.lab.ok(&["service", "replicas", Database::NAME, "3"])?;
+    database.until_healthy()?;
+    let pause = database.ledger.history().longest_pause(begun..Instant::now());
+    eprintln!("the conversion paused writes for {pause:.1?}");
+    ensure!(pause < SHORT_PAUSE, "writes paused for {pause:.1?}");
+    Fault::PowerOff(Primary, Elsewhere).run(database, 0)?;
+
+    database.lab.ok(&["service", "replicas", Database::NAME, "1"])?;
+    database.until_served(&Site::THREE)?;
+    let loss = database.ledger.loss()?;
+    ensure!(loss.is_empty(), "{loss:?}");
+    Ok(())
 }
 
 #[test]
@@ -439,20 +442,17 @@ fn a_stale_standby_is_not_promoted_and_the_members_change_under_load(world: &Wor
     database.check()
 }
 
-#[test]
-fn protect_gives_a_single_server_a_standby_that_takes_over() -> Result<()> {
-    in_lab(Options::default(), 1, |database| {
-        let report = database.lab.run(&["protect", "ledger", "--yes", "-o", "json"])?;
-        let report: serde_json::Value = serde_json::from_str(&report.stdout).with_context(|| format!("{report:?}"))?;
-        let gaps = report["gaps"].as_array().context("no gaps")?;
-        let mut of_data = gaps.iter().filter(|gap| gap["subject"] == Database::NAME).peekable();
-        ensure!(
-            of_data.peek().is_some() && of_data.all(|gap| gap["severity"] == "warning" && gap["site"].is_string()),
-            "{report}"
-        );
-        ensure!(database.replication()?.is_healthy(), "it returned before the standby was ready");
-        let (outcome, loss) = (Fault::PowerOff(Primary, Elsewhere).run(database, 0)?, database.ledger.loss()?);
-        ensure!(outcome.has_new_primary && loss.is_empty(), "{outcome:?} {loss:?}");
-        Ok(())
-    })
+fn protect_gives_a_single_server_a_standby_that_takes_over(database: &Database) -> Result<()> {
+    let report = database.lab.run(&["protect", "ledger", "--yes", "-o", "json"])?;
+    let report: serde_json::Value = serde_json::from_str(&report.stdout).with_context(|| format!("{report:?}"))?;
+    let gaps = report["gaps"].as_array().context("no gaps")?;
+    let mut of_data = gaps.iter().filter(|gap| gap["subject"] == Database::NAME).peekable();
+    ensure!(
+        of_data.peek().is_some() && of_data.all(|gap| gap["severity"] == "warning" && gap["site"].is_string()),
+        "{report}"
+    );
+    ensure!(database.replication()?.is_healthy(), "it returned before the standby was ready");
+    let (outcome, loss) = (Fault::PowerOff(Primary, Elsewhere).run(database, 0)?, database.ledger.loss()?);
+    ensure!(outcome.has_new_primary && loss.is_empty(), "{outcome:?} {loss:?}");
+    Ok(())
 }
