@@ -22,6 +22,8 @@ use crate::until;
 
 /// For the cluster to become healthy after its faults.
 const RECOVERY: Duration = Duration::from_secs(180);
+/// Longer than the pause and two requests of the slowest client.
+const SERVED_WITHIN: Duration = Duration::from_secs(12);
 /// The first is true of any site behind NAT. The others tell what has happened, and go away with time or when a person has seen them.
 const EXPECTED: &[ProblemKind] = &[
     ProblemKind::MembersUnreachable,
@@ -193,7 +195,7 @@ pub(crate) fn until_healthy(world: &World, limit: Duration) -> Result<()> {
     let since = Instant::now();
     until("a healthy cluster", limit, || {
         std::thread::sleep(Duration::from_millis(500));
-        let recent = since.max(Instant::now() - Duration::from_secs(5));
+        let recent = since.max(Instant::now() - SERVED_WITHIN);
         world.database.ledger.all_served(&Site::THREE, recent)?;
         world.visitors.all_served(recent)?;
         world.labels.is_served(recent)?;
