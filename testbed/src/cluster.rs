@@ -271,23 +271,21 @@ impl Cluster {
     /// Names of the blobs and temporary files of each controller.
     pub fn blobs(&self) -> Vec<BTreeSet<String>> {
         let name = |entry: &DirEntry| entry.file_name().to_string_lossy().into_owned();
-        self.files
-            .controllers
-            .iter()
-            .map(|file| files_under(&file.data_dir.join("blobs")).iter().map(name).collect())
-            .collect()
+        self.blob_files().map(|files| files.iter().map(name).collect()).collect()
     }
 
     /// The files of all controllers' blobs.
     pub fn blob_paths(&self) -> Vec<PathBuf> {
-        let files = self.files.controllers.iter().flat_map(|file| files_under(&file.data_dir.join("blobs")));
-        files.map(|entry| entry.path()).collect()
+        self.blob_files().flatten().map(|entry| entry.path()).collect()
     }
 
     /// What the blobs of the first controller take.
     pub fn blob_bytes(&self) -> u64 {
-        let files = files_under(&self.files.controllers[0].data_dir.join("blobs"));
-        files.iter().filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
+        self.blob_files().take(1).flatten().filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
+    }
+
+    fn blob_files(&self) -> impl Iterator<Item = Vec<DirEntry>> {
+        self.files.controllers.iter().map(|file| files_under(&file.data_dir.join("blobs")))
     }
 
     /// Waits until every controller has the bundle of every release of `app`.

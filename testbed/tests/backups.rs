@@ -24,8 +24,11 @@ fn run(cluster: &Cluster, store: &S3, passphrase: &str, args: &[&str]) -> Result
 fn run_with(keys: &Keys, cluster: &Cluster, store: &S3, passphrase: &str, args: &[&str]) -> Result<(i32, String)> {
     let mut command = cluster.command(args)?;
     command.env("AWS_ENDPOINT_URL", store.url()).env_remove("AWS_SESSION_TOKEN").envs(keys.iter().cloned());
-    command.env("PONTOON_PASSPHRASE", passphrase);
-    let output = command.output()?;
+    run_with_passphrase(&mut command, passphrase)
+}
+
+fn run_with_passphrase(command: &mut Command, passphrase: &str) -> Result<(i32, String)> {
+    let output = command.env("PONTOON_PASSPHRASE", passphrase).output()?;
     let said = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned();
     Ok((output.status.code().context("an exit code")?, said))
 }
@@ -115,10 +118,7 @@ fn a_copy_for_a_drill_leaves_the_backups_of_the_real_cluster_alone() -> Result<(
     let passphrase =
         cluster.json(&["backups", "set", &path("target")])?["passphrase"].as_str().context("a passphrase")?.to_owned();
     cluster.json(&["backups", "now"])?;
-    let said = |command: &mut Command| -> Result<(bool, String)> {
-        let output = command.env("PONTOON_PASSPHRASE", &passphrase).output()?;
-        Ok((output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()))
-    };
+    let said = |command: &mut Command| run_with_passphrase(command, &passphrase).map(|(code, text)| (code == 0, text));
     let ports: Vec<_> = free_ports(2)?.iter().map(|address| address.port().to_string()).collect();
     let restore = |name: &str, more: &[&str]| {
         let listen = ["--advertise", "127.0.0.1", "--rest-port", &ports[0], "--grpc-port", &ports[1], "--plain-http"];
@@ -201,10 +201,9 @@ fn the_latest_state_does_not_wait_for_a_damaged_bundle() -> Result<()> {
     cluster.blob_paths().iter().try_for_each(|path| fs::write(path, "damaged"))?;
     fs::remove_dir_all(format!("{latest}/bundles"))?;
     until_a_new_app_is_restored(&cluster, |to| {
-        let mut restore = cluster.command(&["restore", url, "--data-dir", to])?;
-        let said = restore.env("PONTOON_PASSPHRASE", passphrase).output()?;
-        Ok(String::from_utf8([said.stdout, said.stderr].concat())?)
-    })
+        Ok(run_with_passphrase(&mut cluster.command(&["restore", url, "--data-dir", to])?, passphrase)?.1)
+    })?;
+    until("the third failure", 2 * PATIENCE, || cluster.until_problem("is damaged on the leader"))
 }
 
 /// `restore` gets an empty folder, and returns all that the command said.

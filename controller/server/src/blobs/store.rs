@@ -141,6 +141,17 @@ impl BlobStore {
         Ok((BlobRef { digest: *digest, size: MemoryBytes(size) }, file))
     }
 
+    /// Reads the whole blob, and compares it with its digest.
+    pub async fn is_intact(&self, digest: &Digest) -> Result<bool, BlobError> {
+        const READ_AT_ONCE: usize = 256 * 1024;
+        let mut parts = ReaderStream::with_capacity(self.read(digest).await?.1, READ_AT_ONCE);
+        let (path, mut hasher) = (self.path(digest), Sha256::new());
+        while let Some(part) = parts.next().await {
+            hasher.update(part.map_err(disk("read", &path))?);
+        }
+        Ok(Digest(hasher.finalize().into()) == *digest)
+    }
+
     /// Every stored blob with the time at which it was last stored or held.
     pub fn list(&self) -> Result<Vec<(Digest, SystemTime)>, BlobError> {
         let mut found = Vec::new();

@@ -16,7 +16,7 @@ use pontoon_kit::CancellationToken;
 use pontoon_model::{BackupsRow, Digest};
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::io::ReaderStream;
 
 use super::task::{BackupMaker, CHECK_EVERY, PATIENCE};
@@ -79,25 +79,51 @@ impl LeaderTask for LatestKeeper {
     const NAME: &'static str = "the backup of the latest state";
 
     async fn lead(&mut self, term: &Term) {
-        let (mut stored, mut due, mut failures) = (None, Instant::now(), 0);
+        let (mut stored, mut due) = (None, Instant::now());
+        let mut reporter = Reporter { maker: &self.0, failures: 0 };
         loop {
-            sleep(CHECK_EVERY).await;
+            sleep_until(due.max(Instant::now() + CHECK_EVERY)).await;
             let state = self.0.feed.snapshot();
             // A restore finds the cluster by a scheduled backup.
             let row = state.backups().filter(|row| row.progress.last.is_some() && state.is_target_open());
-            let Some(row) = row.filter(|_| stored != Some(state.index()) && Instant::now() >= due) else { continue };
-            due = Instant::now() + INTERVAL - CHECK_EVERY;
-            let result = async { Round::new(&self.0, term, &state, row)?.run().await }.await;
-            (stored, failures) = result.as_ref().map_or((None, failures + 1), |index| (Some(*index), 0));
-            let error = result.err().map(|error| error.to_string());
-            if let Some(error) = &error {
-                tracing::warn!(%error, "the latest state was not stored in the backup target; trying again");
+            let Some(row) = row.filter(|_| stored != Some(state.index())) else { continue };
+            due = Instant::now() + INTERVAL - BUNDLES_GRACE;
+            let result = async { Round::new(&self.0, term, &state, row)?.run(&mut reporter).await }.await;
+            match &result {
+                Ok(_) => reporter.succeeded().await,
+                Err(error) => reporter.failed(error).await,
             }
-            let is_news =
-                error.is_some() != row.latest_error.is_some() && (error.is_none() || failures >= REPORTED_AFTER);
-            if is_news && let Err(error) = self.0.proposer.propose(NoteLatestBackup { error }.into()).await {
-                tracing::debug!(%error, "could not record how the backup of the latest state went");
-            }
+            stored = result.ok();
+        }
+    }
+}
+
+/// Tells `status` of failures that last.
+struct Reporter<'a> {
+    maker: &'a BackupMaker,
+    /// Since the last round that succeeded.
+    failures: u32,
+}
+
+impl Reporter<'_> {
+    async fn succeeded(&mut self) {
+        self.failures = 0;
+        self.record(None).await;
+    }
+
+    async fn failed(&mut self, error: &TargetError) {
+        tracing::warn!(%error, "the latest state or a bundle was not stored in the backup target; trying again");
+        self.failures += 1;
+        if self.failures >= REPORTED_AFTER {
+            self.record(Some(error.to_string())).await;
+        }
+    }
+
+    async fn record(&self, error: Option<String>) {
+        let state = self.maker.feed.snapshot();
+        let is_news = state.backups().is_some_and(|row| row.latest_error.is_some() != error.is_some());
+        if is_news && let Err(error) = self.maker.proposer.propose(NoteLatestBackup { error }.into()).await {
+            tracing::debug!(%error, "could not record how the backup of the latest state went");
         }
     }
 }
@@ -127,22 +153,22 @@ impl<'a> Round<'a> {
     }
 
     /// Returns the index of a state that needs no further round.
-    async fn run(&self) -> Result<u64, TargetError> {
+    async fn run(&self, reporter: &mut Reporter<'_>) -> Result<u64, TargetError> {
         let bundles = Arc::new(Bundles::list(&self.latest, self.passphrase.clone()).await?);
-        let all_sent = CancellationToken::new();
+        let (wanted_before, all_sent) = (self.bundles_of(self.before), CancellationToken::new());
         let sending = async {
-            let sent = self.store_new_bundles(&bundles).await;
+            let sent = self.store_new_bundles(&bundles, &wanted_before).await;
             all_sent.cancel();
             sent
         };
-        let (sent, ()) = tokio::join!(sending, self.store_states_until(&all_sent));
+        let (sent, ()) = tokio::join!(sending, self.store_states_until(&all_sent, reporter));
         let state = self.term.uninterrupted(self.store_state()).await?;
         let wanted = self.bundles_of(&state);
         for digest in bundles.stored.difference(&wanted) {
             bundles.folder.remove(&digest.to_string()).await?;
         }
         sent?;
-        let has_all_bundles = wanted.is_subset(&self.bundles_of(self.before));
+        let has_all_bundles = wanted.is_subset(&wanted_before);
         Ok(if has_all_bundles { state.index() } else { self.before.index() })
     }
 
@@ -161,12 +187,12 @@ impl<'a> Round<'a> {
         if self.row.target.bundles { state.kept_blobs() } else { BTreeSet::new() }
     }
 
-    async fn store_states_until(&self, all_sent: &CancellationToken) {
+    async fn store_states_until(&self, all_sent: &CancellationToken, reporter: &mut Reporter<'_>) {
         let mut due = Instant::now() + BUNDLES_GRACE;
         while timeout_at(due, all_sent.cancelled()).await.is_err() {
             due = Instant::now() + INTERVAL;
             if let Err(error) = self.term.uninterrupted(self.store_state()).await {
-                tracing::warn!(%error, "the latest state was not stored ahead of its bundles; trying again");
+                reporter.failed(&error).await;
             }
         }
     }
@@ -192,8 +218,7 @@ impl<'a> Round<'a> {
     }
 
     /// A damaged bundle holds up no other.
-    async fn store_new_bundles(&self, bundles: &Arc<Bundles>) -> Result<(), TargetError> {
-        let wanted = self.bundles_of(self.before);
+    async fn store_new_bundles(&self, bundles: &Arc<Bundles>, wanted: &BTreeSet<Digest>) -> Result<(), TargetError> {
         if !wanted.is_subset(&bundles.stored) {
             self.claim().await?;
         }
@@ -213,6 +238,14 @@ impl<'a> Round<'a> {
             // As in a scheduled backup. A restore says how many are missing.
             tracing::debug!(%error, "a bundle is missing from the backup of the latest state");
             return Ok(());
+        }
+        // Otherwise it would be sent in vain in every round.
+        if !self.maker.store.is_intact(&digest).await.map_err(|error| TargetError::local(&error))? {
+            return Err(TargetError::Content(format!(
+                "the bundle {} is damaged on the leader; delete that file, and it is fetched from another controller, \
+                 or deploy its app again",
+                self.maker.store.path(&digest).display()
+            )));
         }
         let (blob, file) = self.maker.store.read(&digest).await.map_err(|error| TargetError::local(&error))?;
         let (name, bytes) = (digest.to_string(), ReaderStream::with_capacity(file, READ_AT_ONCE));

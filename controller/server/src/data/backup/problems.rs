@@ -114,7 +114,7 @@ fn kit_not_saved(state: &State, row: &BackupsRow) -> Option<Problem> {
 
 fn stale_latest(row: &BackupsRow) -> Option<Problem> {
     let why = row.latest_error.as_ref()?;
-    let what = format!("the backup target lacks the latest state, so a restore would miss the newest snapshots: {why}");
+    let what = format!("a restore from the backup target would miss the newest snapshots or a release: {why}");
     Some(Problem::new(Warning, Kind::BackupOverdue, Problem::CLUSTER, what).next_step("see `pontoon backup show`"))
 }
 
