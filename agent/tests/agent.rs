@@ -158,6 +158,49 @@ async fn servos_only_start_once_they_are_in_the_journal() {
     assert_eq!(scene.engine.calls(), ["start s1", "start s2"]);
 }
 
+/// A build that has begun, and waits until the controller has `source`.
+async fn waiting_build(scene: &Scene, source: &[u8]) -> BuildSpec {
+    let source = BlobRef { digest: Digest::of(source), size: MemoryBytes(source.len() as u64) };
+    let build = crate::docker::build(1, source, Language::Procfile, Duration::from_secs(60));
+    scene.controller.assign(vec![], vec![build.clone()]);
+    let log = scene.host.config.data_dir.join("builds/b1.log");
+    until("the build begins", || log.exists().then_some(()).ok_or_else(|| "it has no log".into())).await;
+    build
+}
+
+async fn assert_reaches_the_runtime(scene: &Scene) {
+    let outcome = scene.controller.until_build(1).await;
+    assert!(matches!(&outcome, BuildOutcome::Failed { reason, .. } if reason.contains("fake runtime")), "{outcome:?}");
+}
+
+#[tokio::test]
+async fn the_end_of_a_build_is_reported_while_the_journal_cannot_be_written() {
+    let scene = Scene::new("21760-21769").await;
+    waiting_build(&scene, b"source").await;
+    let (data_dir, tls_dir) = (&scene.host.config.data_dir, &scene.host.config.tls_dir);
+    let journal = data_dir.join("journal");
+    std::fs::remove_file(&journal).unwrap();
+    std::fs::create_dir(&journal).unwrap();
+    scene.controller.put(b"source".into());
+    assert_reaches_the_runtime(&scene).await;
+
+    std::fs::remove_dir(&journal).unwrap();
+    until("the journal catches up", || journal.exists().then_some(()).ok_or_else(|| "it is missing".into())).await;
+    assert!(Journal::open(data_dir, tls_dir).unwrap().memory().ended_builds.contains_key(&BuildId(1)));
+}
+
+/// As when its host was lost for a moment.
+#[tokio::test]
+async fn a_build_that_was_taken_away_and_is_given_back_runs_again() {
+    let scene = Scene::new("21770-21779").await;
+    let build = waiting_build(&scene, b"source").await;
+    scene.controller.assign(vec![scene.servo(1)], vec![]);
+    scene.controller.until_servo(1, "ready").await;
+    scene.controller.put(b"source".into());
+    scene.controller.assign(vec![], vec![build]);
+    assert_reaches_the_runtime(&scene).await;
+}
+
 #[tokio::test]
 async fn drained_servos_keep_running_and_unassigned_ones_are_removed() {
     let scene = Scene::new("21020-21029").await;

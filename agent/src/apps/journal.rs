@@ -62,6 +62,8 @@ pub struct Journal {
     path: PathBuf,
     key: SealKey,
     memory: Memory,
+    /// Whether the disk has all of `memory`.
+    is_saved: bool,
     damaged: bool,
 }
 
@@ -85,7 +87,7 @@ impl Journal {
                 }
             },
         };
-        Ok(Self { path, key, memory, damaged })
+        Ok(Self { path, key, memory, is_saved: true, damaged })
     }
 
     pub fn memory(&self) -> &Memory {
@@ -102,14 +104,34 @@ impl Journal {
         let mut next = self.memory.clone();
         let result = change(&mut next);
         if next != self.memory {
-            let plain = encode(next.clone()).map_err(JournalError::Encode)?;
-            let sealed = Sealed { memory: self.key.seal(SEAL_CONTEXT, &plain).into() };
-            let bytes = wire::encode(&sealed).map_err(JournalError::Encode)?;
-            file::replace(&self.path, &bytes, 0o600)
-                .map_err(|source| JournalError::Write { path: self.path.clone(), source })?;
-            self.memory = next;
+            self.write(&next)?;
+            (self.memory, self.is_saved) = (next, true);
         }
         Ok(result)
+    }
+
+    /// Notes what has already happened. If that cannot be written, it stays in memory for the next [`Self::save`].
+    pub(crate) fn note(&mut self, fact: impl FnOnce(&mut Memory)) -> Result<(), JournalError> {
+        let before = self.memory.clone();
+        fact(&mut self.memory);
+        self.is_saved &= self.memory == before;
+        self.save()
+    }
+
+    pub(crate) fn save(&mut self) -> Result<(), JournalError> {
+        if !self.is_saved {
+            self.write(&self.memory)?;
+            self.is_saved = true;
+        }
+        Ok(())
+    }
+
+    fn write(&self, memory: &Memory) -> Result<(), JournalError> {
+        let plain = encode(memory.clone()).map_err(JournalError::Encode)?;
+        let sealed = Sealed { memory: self.key.seal(SEAL_CONTEXT, &plain).into() };
+        let bytes = wire::encode(&sealed).map_err(JournalError::Encode)?;
+        file::replace(&self.path, &bytes, 0o600)
+            .map_err(|source| JournalError::Write { path: self.path.clone(), source })
     }
 }
 

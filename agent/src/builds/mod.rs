@@ -61,52 +61,44 @@ impl Builds {
         }
         // A finished build stays in `wanted` until its outcome has been processed.
         let mut done: Vec<BuildId> = Vec::new();
-        loop {
-            let next = wanted.borrow_and_update().values().find(|spec| !done.contains(&spec.id)).cloned();
-            let Some(spec) = next else {
-                tokio::select! {
-                    changed = wanted.changed() => if changed.is_err() { return },
-                    () = shutdown.cancelled() => return,
-                }
-                done.retain(|build| wanted.borrow().contains_key(build));
+        while !shutdown.is_cancelled() && wanted.has_changed().is_ok() {
+            let builds = Arc::clone(&wanted.borrow_and_update());
+            done.retain(|build| builds.contains_key(build));
+            let Some(spec) = builds.values().find(|spec| !done.contains(&spec.id)) else {
+                shutdown.run_until_cancelled(wanted.changed()).await;
                 continue;
             };
-            let id = spec.id;
-            let cancel = shutdown.child_token();
-            let building = self.run_one(spec, cancel.clone());
-            tokio::pin!(building);
-            let (mut low_disk, mut has_room) = (self.low_disk.clone(), true);
-            let outcome = loop {
-                tokio::select! {
-                    outcome = &mut building => break Some(outcome),
-                    Ok(()) = until_low(&mut low_disk), if has_room => {
-                        has_room = false;
-                        cancel.cancel();
-                    }
-                    changed = wanted.changed(), if !cancel.is_cancelled() => {
-                        if changed.is_err() || !wanted.borrow().contains_key(&id) {
-                            cancel.cancel();
-                        }
-                    }
-                }
-            };
-            done.push(id);
-            let outcome = match outcome {
-                Some(BuildOutcome::Failed { last_lines, .. }) if !has_room && !shutdown.is_cancelled() => {
-                    let reason = "the host's disk was nearly full, so the build was stopped. If the build needs much room, reduce that; \
-                                  else free space there, then deploy again";
-                    Some(BuildOutcome::Failed { reason: reason.into(), last_lines })
-                }
-                outcome => outcome.filter(|_| !cancel.is_cancelled()),
-            };
-            if let Some(outcome) = outcome {
-                if ended.send((id, outcome)).await.is_err() {
-                    return;
-                }
-            } else if shutdown.is_cancelled() {
+            // One that was taken away may be given back, and then begins again.
+            let Some(outcome) = self.run_while_wanted(spec, &mut wanted, &shutdown).await else { continue };
+            done.push(spec.id);
+            if ended.send((spec.id, outcome)).await.is_err() {
                 return;
             }
         }
+    }
+
+    async fn run_while_wanted(
+        &self,
+        spec: &BuildSpec,
+        wanted: &mut watch::Receiver<Arc<BTreeMap<BuildId, BuildSpec>>>,
+        shutdown: &CancellationToken,
+    ) -> Option<BuildOutcome> {
+        let (cancel, mut low_disk) = (shutdown.child_token(), self.low_disk.clone());
+        let mut building = std::pin::pin!(self.run_one(spec.clone(), cancel.clone()));
+        let taken_away = async { wanted.wait_for(|builds| !builds.contains_key(&spec.id)).await.map(drop) };
+        let outcome = tokio::select! {
+            outcome = &mut building => Some(outcome),
+            Ok(()) = until_low(&mut low_disk) => {
+                cancel.cancel();
+                Some(stopped_for_room(building.await))
+            }
+            _ = taken_away => {
+                cancel.cancel();
+                building.await;
+                None
+            }
+        };
+        outcome.filter(|_| !shutdown.is_cancelled())
     }
 
     async fn run_one(&self, spec: BuildSpec, cancel: CancellationToken) -> BuildOutcome {
@@ -228,6 +220,14 @@ impl Builds {
         let stored = tokio::time::timeout(LOG_TIMEOUT, storing).await.unwrap_or_else(|_| Err("it timed out".into()));
         stored.inspect_err(|why| tracing::warn!(%build, why, "the log of a build stays on this host only")).ok()
     }
+}
+
+/// It may have succeeded just before it was stopped.
+fn stopped_for_room(outcome: BuildOutcome) -> BuildOutcome {
+    let BuildOutcome::Failed { last_lines, .. } = outcome else { return outcome };
+    let reason = "the host's disk was nearly full, so the build was stopped. If the build needs much room, reduce \
+                  that; else free space there, then deploy again";
+    BuildOutcome::Failed { reason: reason.into(), last_lines }
 }
 
 async fn until_low(low_disk: &mut watch::Receiver<bool>) -> Result<(), watch::error::RecvError> {

@@ -133,7 +133,7 @@ impl Reconciler {
         }
         let listen = self.listen.clone();
         let mut failures = Vec::new();
-        let written = self.journal(|memory| {
+        let written = self.try_journal(|memory| {
             for spec in starting {
                 if spec.one_off {
                     memory.begun.entry(spec.id).or_default();
@@ -155,6 +155,6 @@ impl Reconciler {
             track.phase = Phase::Failed { retry_at };
             track.report.status = ServoStatus::exited(Exit { code: Exit::NOT_STARTED, reason, last_lines: Vec::new() });
         }
-        written
+        written.is_ok()
     }
 }

@@ -231,6 +231,7 @@ impl Reconciler {
                     self.refresh();
                     self.measure_written();
                     self.assign_again();
+                    self.journal.save().unwrap_or_else(|error| log_unwritten(&error));
                 }
                 () = tokio::time::sleep(wake) => {}
                 () = shutdown.cancelled() => return,
@@ -326,17 +327,14 @@ impl Reconciler {
         Some(track)
     }
 
-    fn journal(&mut self, change: impl FnOnce(&mut Memory)) -> bool {
-        self.try_journal(change).is_ok()
+    /// For what has happened, which holds even if the disk is full.
+    fn journal(&mut self, fact: impl FnOnce(&mut Memory)) {
+        self.journal.note(fact).unwrap_or_else(|error| log_unwritten(&error));
     }
 
+    /// For what may only happen once it is on the disk.
     fn try_journal(&mut self, change: impl FnOnce(&mut Memory)) -> Result<(), JournalError> {
-        self.journal.change(change).inspect_err(|error| {
-            tracing::error!(
-                error = error as &dyn std::error::Error,
-                "cannot write the journal; no new servos are started until this is fixed"
-            );
-        })
+        self.journal.change(change).inspect_err(log_unwritten)
     }
 
     /// Tries again to accept an assignment that could not be written to the journal.
@@ -488,6 +486,11 @@ impl Reconciler {
 /// The exit of a one-off that has ended unobserved.
 fn spent_exit() -> Exit {
     Exit { code: -1, reason: "it has run before, and its exit code is unknown".into(), last_lines: Vec::new() }
+}
+
+fn log_unwritten(error: &JournalError) {
+    let error = error as &dyn std::error::Error;
+    tracing::error!(error, "cannot write the journal; no new servos are started until this is fixed");
 }
 
 fn now() -> Timestamp {
