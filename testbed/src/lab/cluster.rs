@@ -362,6 +362,9 @@ impl Lab {
         Ok((site, (self.machines.network().address(site), known.port()).into()))
     }
 
+    /// The exit code of a command that has taken too long.
+    pub(crate) const TIMED_OUT: i32 = 124;
+
     /// Runs `pontoon ARGS` as the cluster's admin.
     pub fn run(&self, args: &[&str]) -> Result<Output> {
         self.run_with(&self.folder.path().join("pontoon"), args)

@@ -22,8 +22,9 @@ use crate::until;
 
 /// For the cluster to become healthy after its faults.
 const RECOVERY: Duration = Duration::from_secs(180);
-/// Longer than the pause and two requests of the slowest client.
-const SERVED_WITHIN: Duration = Duration::from_secs(12);
+const SERVED_WITHIN: Duration = Duration::from_secs(5);
+/// Longer than the pause and two requests of that visitor.
+const SERVED_BY_NAME_WITHIN: Duration = Duration::from_secs(12);
 /// The first is true of any site behind NAT. The others tell what has happened, and go away with time or when a person has seen them.
 const EXPECTED: &[ProblemKind] = &[
     ProblemKind::MembersUnreachable,
@@ -130,7 +131,7 @@ impl Check {
 impl fmt::Display for Check {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Effects => "a command that succeeded had its effect",
+            Self::Effects => "a command ends, and had its effect if it succeeded",
             Self::ApiWrites => "no acknowledged write to the API is lost",
             Self::Commits => "no acknowledged commit is lost",
             Self::Backups => "every backup restores",
@@ -198,6 +199,7 @@ pub(crate) fn until_healthy(world: &World, limit: Duration) -> Result<()> {
         let recent = since.max(Instant::now() - SERVED_WITHIN);
         world.database.ledger.all_served(&Site::THREE, recent)?;
         world.visitors.all_served(recent)?;
+        world.visitors.is_served_by_name(since.max(Instant::now() - SERVED_BY_NAME_WITHIN))?;
         world.labels.is_served(recent)?;
         ensure!(world.journal.writers.last().is_some_and(|last| last.sent > recent), "the journal takes no numbers");
         if world.has_replicas() {

@@ -1,11 +1,12 @@
-//! A person who works with the cluster while it suffers. A command may fail then, but one that succeeds must have had its effect.
+//! A person who works with the cluster while it suffers. A command may fail then, but it must end, and one that
+//! succeeds must have had its effect.
 
-use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
+use std::{fmt, fs};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use pontoon_api::apps::servos::Servo;
 use pontoon_api::call;
 use pontoon_api::data::services::ServiceUrl;
@@ -20,7 +21,7 @@ use super::updates::{self, GADGET};
 use super::{RELEASED, WEB, World, backups, visitors};
 use crate::api::parsed;
 use crate::cluster::PATIENCE;
-use crate::lab::{Database, Journal, Role, Site};
+use crate::lab::{Database, Journal, Lab, Role, Site};
 use crate::until;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,12 +81,23 @@ enum Effect {
     Drained(Vec<Servo>),
 }
 
+/// A command ran until the lab ended it, which is minutes after the last fault. Has all that it printed.
+#[derive(Debug)]
+struct Hang(String);
+
+impl fmt::Display for Hang {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a command did not end: {}", self.0)
+    }
+}
+
 pub(crate) struct Operator {
     random: StdRng,
     /// Each comes once before any is repeated.
     tasks: Vec<Task>,
     done: usize,
     effects: Vec<Effect>,
+    hang: Option<Hang>,
     /// What is left to tidy up.
     drained: Vec<Site>,
     copies: Vec<String>,
@@ -105,6 +117,7 @@ impl Operator {
             tasks,
             done: 0,
             effects: Vec::new(),
+            hang: None,
             drained: Vec::new(),
             copies: Vec::new(),
             notes: Notes::default(),
@@ -128,6 +141,7 @@ impl Operator {
             world
                 .timeline
                 .note(format_args!("operator: {task:?} has failed: {:.400}", format!("{error:#}").replace('\n', " ")));
+            self.hang = self.hang.take().or(error.downcast().ok());
         }
     }
 
@@ -217,6 +231,9 @@ impl Operator {
     }
 
     pub(crate) fn check(&mut self, world: &World) -> Result<()> {
+        if let Some(hang) = self.hang.take() {
+            bail!(hang);
+        }
         for effect in std::mem::take(&mut self.effects) {
             // Apps move to a new base image one at a time, and each is watched.
             let limit = if matches!(effect, Effect::Answer(_, "/week", _)) { 4 * PATIENCE } else { PATIENCE };
@@ -295,6 +312,7 @@ pub(crate) fn run(world: &World, command: &str) -> Result<()> {
     let begun = Instant::now();
     world.timeline.note(format_args!("operator: pontoon {command}"));
     let output = world.lab.run(&Vec::from_iter(command.split(' ')))?;
+    ensure!(output.code != Lab::TIMED_OUT, Hang(format!("pontoon {command}\n{}", output.stderr)));
     let last_lines = Vec::from_iter(output.stderr.lines().rev().take(2));
     (output.code == 0).then_some(()).with_context(|| format!("exit code {}: {last_lines:?}", output.code))?;
     world.timeline.note(format_args!("operator: succeeded after {:.0?}", begun.elapsed()));

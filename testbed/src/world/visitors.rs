@@ -73,10 +73,14 @@ impl Visitors {
         PACE_BY_NAME
     }
 
-    /// Fails unless the last request of each visitor was sent after `since`, and was answered.
-    pub(crate) fn all_served(&self, since: Instant) -> Result<()> {
+    pub(super) fn is_served_by_name(&self, since: Instant) -> Result<()> {
         let by_name = self.0.lock().unwrap().last_by_name.clone();
         ensure!(matches!(by_name, Some((sent, None)) if sent > since), "the last visit by name: {by_name:?}");
+        Ok(())
+    }
+
+    /// Fails unless the last request of each balancer's visitors was sent after `since`, and was answered.
+    pub(crate) fn all_served(&self, since: Instant) -> Result<()> {
         for ((site, visit), (sent, error)) in &self.0.lock().unwrap().last {
             ensure!(
                 *sent > since && error.is_none(),
