@@ -106,9 +106,7 @@ pub(super) fn seed(machine: &str, sources: &[PathBuf], with_build_images: bool, 
         build_runtime(&runtime)?;
         images.push(runtime.run_image());
         if with_build_images {
-            let _lock = lock()?;
-            output_of(Command::new(in_repository("images/build.sh")).args(["--runtime", &runtime.to_string()]))?
-                .ok()?;
+            run_build_script(&["--runtime", &runtime.to_string()])?;
             images.push(runtime.build_image());
         }
     }
@@ -165,12 +163,16 @@ fn runtime_of(source: &Path) -> Result<Runtime> {
 }
 
 fn build_runtime(runtime: &Runtime) -> Result<()> {
-    let _lock = lock()?;
     if id_of(&runtime.run_image()).is_err() {
-        let mut build = Command::new(in_repository("images/build.sh"));
-        output_of(build.args(["--run-only", "--runtime", &runtime.to_string()]))?.ok()?;
+        run_build_script(&["--run-only", "--runtime", &runtime.to_string()])?;
     }
     Ok(())
+}
+
+/// It leaves alone the images that are up to date.
+pub(super) fn run_build_script(arguments: &[&str]) -> Result<()> {
+    let _lock = lock()?;
+    output_of(Command::new(in_repository("images/build.sh")).args(arguments))?.ok().map(drop)
 }
 
 fn id_of(image: &str) -> Result<String> {

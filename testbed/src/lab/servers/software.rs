@@ -74,7 +74,5 @@ pub(super) fn seed() -> Result<String> {
 }
 
 fn build_app_images() -> Result<()> {
-    let _lock = images::lock()?;
-    let mut build = Command::new(in_repository("images/build.sh"));
-    output_of(build.args(["--runtime=procfile", "--runtime=php-8.4"]))?.ok().map(drop)
+    images::run_build_script(&["--runtime=procfile", "--runtime=php-8.4"])
 }
