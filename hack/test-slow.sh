@@ -18,13 +18,25 @@ readonly -a slices=(
     'scenarios::three_sites_2 servers::upkeep'
     'scenarios::three_sites_3 released::from_1_0'
     'scenarios::three_sites_4 backups'
-    'torture::seeds disaster drill replication git_sync joining'
-    'released::from_0_2 released::from_0_3 upgrade names nat older_disks'
-    'released::everyday dashboard faults'
-    'compose deploying point_in_time services volumes'
+    'released::everyday'
+    'torture::seeds names nat point_in_time'
+    'disaster replication compose services volumes'
+    'older_disks acme deploying failures joining links'
 )
-# Tests of our checks and of the lab itself, the agent's tests on other engines, and what needs Ansible or a gigabyte.
-readonly nightly='torture::each_check lab simulation::tests::planted engines servers::nightly'
+readonly slices_in_ci=8
+# No slice has these, even if it names their module.
+readonly -a nightly=(
+    # They test our checks, or the lab itself.
+    torture::each_check lab simulation::tests::planted replication::asynchronous replication::forcing
+    # They need other engines, Ansible, a gigabyte, or one more build of Pontoon.
+    engines servers::nightly released::from_0_2 released::from_0_3 nat::a_released upgrade
+    # They need the machine to themselves.
+    dashboard faults
+    # More cases of features that `make verify` tests too, for which its 150 minutes have no room.
+    autoscale base_images compose::dumps drill git_sync pools services::everyday services::operations
+    names::a_drill names::the_zone nat::a_home nat::two_homes
+    replication::a_memory replication::connections replication::the_service
+)
 readonly with_rounds='test(/^faults::|power_cut|damage|growth|simulation::tests::every|git_sync::the_newest/)'
 # Simulated clusters for each slice.
 readonly seeds=10
@@ -40,20 +52,21 @@ filter_of() { # SLICE
     if [ "$1" -lt $((${#slices[@]} - 1)) ]; then
         named "${slices[$1]}"
     else
-        echo "all() - default() - $(named "${slices[*]:0:$1} $nightly")"
+        echo "all() - default() - $(named "${slices[*]:0:$1}")"
     fi
 }
 
-# Those of other versions, which a slice upgrades from or to.
-build_binaries() { # SLICE
+# Ours, and those of the versions that these tests upgrade from or to.
+build_binaries() { # NAMES
     local name version
-    for name in ${slices[$1]}; do
+    for name in $1; do
         version=${name#released::from_}
         case $name in
             released::from_*) make released FROM="${version/_/.}" ;;
             upgrade) make next-level ;;
         esac
     done
+    make program
 }
 
 run() { # NAME COMMAND…
@@ -69,23 +82,30 @@ check_slice() { # SLICE
 }
 
 run_slices() { # SLICE…
-    local slice filter='test(every_invariant_holds)'
-    for slice; do check_slice "$slice"; done
+    local slice names='' filter='test(every_invariant_holds)'
     for slice; do
-        build_binaries "$slice"
+        check_slice "$slice"
+        names+=" ${slices[slice]}"
         filter+=" | ($(filter_of "$slice"))"
     done
-    make program
-    PONTOON_SIM_FROM=$(($1 * seeds)) PONTOON_SIM_SEEDS=$(($# * seeds)) run "slice $*" long_tests "$filter"
+    build_binaries "$names"
+    PONTOON_SIM_FROM=$(($1 * ${#slices[@]} * seeds)) PONTOON_SIM_SEEDS=$(($# * seeds)) \
+        run "slice $*" long_tests "($filter) - $(named "${nightly[*]}")"
     for slice; do
+        [ "$slice" -lt $slices_in_ci ] || continue
         PONTOON_HTTP1=hyper run "the balancer with hyper in slice $slice" \
-            cargo nextest run --locked --workspace --profile hyper --partition "slice:$((slice + 1))/${#slices[@]}"
+            cargo nextest run --locked --workspace --profile hyper --partition "slice:$((slice + 1))/$slices_in_ci"
     done
+}
+
+run_nightly() {
+    build_binaries "${nightly[*]}"
+    PONTOON_SLOW=1 run "the nightly tests" long_tests "$(named "${nightly[*]}") | $with_rounds"
 }
 
 case ${1:-} in
     '') run_slices "${!slices[@]}" ;;
-    --nightly) PONTOON_SLOW=1 run "the nightly tests" long_tests "$(named "$nightly") | $with_rounds" ;;
+    --nightly) run_nightly ;;
     --list) for slice in "${!slices[@]}"; do echo "$slice ${slices[slice]}"; done ;;
     *) run_slices "$@" ;;
 esac

@@ -15,8 +15,9 @@ use anyhow::{Context, Result, ensure};
 use crate::cluster::PATIENCE;
 use crate::until::until;
 
-/// For listeners. Below the kernel's ephemeral ports, any of which an outgoing connection could take.
-const LISTENERS: Pool = Pool { ports: 10_000..20_000, block: 10 };
+/// For listeners. Below the kernel's ephemeral ports, any of which an outgoing connection could take, and below those
+/// that the data of released versions names.
+const LISTENERS: Pool = Pool { ports: 10_000..14_000, block: 10 };
 
 /// For servos. Above the ranges of `pontoon dev` and of the agent's own tests.
 const SERVOS: Pool = Pool { ports: 26_000..32_000, block: 250 };

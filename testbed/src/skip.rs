@@ -121,7 +121,7 @@ pub fn released_data_or_skip(test: &str, found: Result<()>) -> bool {
 fn in_docker_group_or_skip(test: &str, usable: Result<()>) -> bool {
     if let Ok(group) = std::env::var("NEXTEST_TEST_GROUP") {
         assert!(
-            group == "docker",
+            group.starts_with("docker"),
             "the test of {test} uses Docker but is in the group {group}; add it to the group docker in .config/nextest.toml"
         );
     }
