@@ -7,7 +7,7 @@ use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::lab::Leader::{Elsewhere, InThatSite};
 use pontoon_testbed::lab::Target::{Primary, Standby};
 use pontoon_testbed::lab::ledger::{Job, Url};
-use pontoon_testbed::lab::{Database, Fault, Options, Outcome, Role, Site};
+use pontoon_testbed::lab::{Database, Fault, Lab, Options, Outcome, Role, Site};
 use pontoon_testbed::world::{Scenario, World};
 use pontoon_testbed::{scenarios, skip, until};
 
@@ -305,8 +305,8 @@ fn the_service_survives_its_users_and_says_what_they_did() -> Result<()> {
     })
 }
 
-#[test]
-fn a_former_primary_rejoins_although_the_app_holds_all_connections() -> Result<()> {
+/// Cuts the primary off, does something on the site of the next one, and waits until the former is a member again.
+fn rejoin_after(meanwhile: impl FnOnce(&Lab, Site) -> Result<()>) -> Result<()> {
     replicated(|database| {
         let (lab, old) = (&database.lab, database.until_healthy()?.primary()?);
         lab.move_leader(old.others()[0])?;
@@ -316,6 +316,33 @@ fn a_former_primary_rejoins_although_the_app_holds_all_connections() -> Result<(
             ensure!(replication.serving && replication.primary()? != old, "{replication:?}");
             replication.primary()
         })?;
+        meanwhile(lab, new)?;
+        lab.heal()?;
+        until("the former primary to rejoin", 3 * PATIENCE, || {
+            let replication = database.replication()?;
+            ensure!(replication.settled, "{replication:?}");
+            Ok(())
+        })
+    })
+}
+
+/// As if the primary had been copied after the fork.
+#[test]
+fn a_former_primary_is_replaced_if_the_next_lacks_the_wal_for_its_rewind() -> Result<()> {
+    rejoin_after(|lab, new| {
+        let script = r#"sql() { /usr/lib/postgresql/17/bin/psql -XqAt -h /tmp -U postgres -c "$1"; }
+            first=$(sql "SELECT pg_walfile_name(pg_switch_wal())")
+            sql "CREATE TABLE replicated_this_far ()"
+            sql CHECKPOINT
+            rm /data/postgres/pg_wal/$first"#;
+        let container = "$(docker ps --quiet --filter name=db.server)";
+        lab.machines.on(new, &format!("docker exec {container} sh -ec '{script}'")).map(drop)
+    })
+}
+
+#[test]
+fn a_former_primary_rejoins_although_the_app_holds_all_connections() -> Result<()> {
+    rejoin_after(|lab, new| {
         // Sessions that wait for their input take little memory. Each one that is refused tries again.
         let session = "until sleep 600 | /usr/lib/postgresql/17/bin/psql -h /tmp -U app app; do sleep 10; done";
         let container = "$(docker ps --quiet --filter name=db.server)";
@@ -327,12 +354,6 @@ fn a_former_primary_rejoins_although_the_app_holds_all_connections() -> Result<(
                 lab.machines.on(new, &format!("docker exec {container} {as_role}")).is_err(),
                 "the app still connects"
             );
-            Ok(())
-        })?;
-        lab.heal()?;
-        until("the former primary to rejoin", 2 * PATIENCE, || {
-            let replication = database.replication()?;
-            ensure!(replication.settled, "{replication:?}");
             Ok(())
         })
     })

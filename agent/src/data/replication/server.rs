@@ -116,13 +116,24 @@ impl Server {
 
     /// The error for a server that has exited, with the reason in its log.
     pub(super) async fn exited(&mut self) -> io::Error {
-        let log = self.runtime.logs(self.servo, Some(LOG_LINES), Some(self.attached_at), false);
-        let lines = tokio::time::timeout(DIAGNOSIS_TIMEOUT, log.collect::<Vec<_>>()).await.unwrap_or_default();
-        let lines = crate::host::lines::last(lines.into_iter().flatten());
+        let lines = self.last_lines(Some(self.attached_at), DIAGNOSIS_TIMEOUT).await;
         match lines.iter().rev().find_map(|line| fatal_error(line)) {
             Some(why) => io::Error::other(format!("PostgreSQL has exited: {why}")),
             None => io::Error::other("PostgreSQL has exited; its log says why"),
         }
+    }
+
+    /// Whether the primary has just answered that it lacks the WAL that was asked for. Only the log tells, as long as
+    /// the server accepts no connections.
+    pub(super) async fn asks_for_removed_wal(&mut self) -> bool {
+        let lines = self.last_lines(None, ANSWER_TIMEOUT).await;
+        lines.iter().filter_map(|line| fatal_error(line)).any(|why| why.ends_with("has already been removed"))
+    }
+
+    async fn last_lines(&mut self, since: Option<Timestamp>, limit: Duration) -> Vec<String> {
+        let log = self.runtime.logs(self.servo, Some(LOG_LINES), since, false);
+        let lines = tokio::time::timeout(limit, log.collect::<Vec<_>>()).await.unwrap_or_default();
+        crate::host::lines::last(lines.into_iter().flatten())
     }
 
     pub(super) async fn ended(&mut self) -> io::Error {

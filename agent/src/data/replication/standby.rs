@@ -91,6 +91,14 @@ pub(super) struct Following {
     state: MemberState,
 }
 
+impl Following {
+    /// Whether it was stuck at each call for [`STUCK`].
+    fn has_been_stuck(&mut self, is_stuck: bool) -> bool {
+        self.stuck_since = is_stuck.then(|| self.stuck_since.unwrap_or_else(Instant::now));
+        self.stuck_since.is_some_and(|since| since.elapsed() > STUCK)
+    }
+}
+
 impl Step<'_> {
     fn has_primary(&self) -> bool {
         self.orders.term.stage != Stage::Electing && self.orders.standbys.contains(&self.orders.member)
@@ -286,9 +294,10 @@ impl Step<'_> {
             following.is_ready = self.has_started().await?;
             following.progress.1 = Instant::now();
             if following.is_ready {
+                following.stuck_since = None;
                 self.server.execute(DROP_SLOTS).await?;
-            } else if following.began.elapsed() > START_TIMEOUT {
-                return Ok(broken(format!("it has not started within {} hours", START_TIMEOUT.as_secs() / 3600)));
+            } else if following.began.elapsed() > STUCK {
+                return Ok(self.check_slow_start(following).await);
             }
             return Ok((Role::Following(following), pause));
         }
@@ -335,6 +344,17 @@ impl Step<'_> {
         Ok((Role::Following(following), if is_in_doubt { 5 * QUICK } else { pause }))
     }
 
+    /// A rewind needs the primary's WAL from the fork on. One that was copied after the fork has never had that.
+    async fn check_slow_start(&mut self, mut following: Following) -> (Role, Duration) {
+        if following.began.elapsed() > START_TIMEOUT {
+            return broken(format!("it has not started within {} hours", START_TIMEOUT.as_secs() / 3600));
+        }
+        if following.has_been_stuck(self.server.asks_for_removed_wal().await) {
+            return broken("the primary does not have the WAL that it needs to start");
+        }
+        (Role::Following(following), 4 * STEADY)
+    }
+
     async fn copy_settings(&mut self) -> io::Result<()> {
         let settings = self.server.execute(OTHER_SETTINGS).await?;
         if settings.is_empty() { Ok(()) } else { self.server.write_settings(&settings).await }
@@ -343,8 +363,7 @@ impl Step<'_> {
     /// The primary may have removed WAL that it needs, or it may be on a timeline whose promotion was interrupted.
     async fn check_stuck(&mut self, mut following: Following) -> io::Result<(Role, Duration)> {
         let answers = self.is_expected().await?;
-        following.stuck_since = answers.then(|| following.stuck_since.unwrap_or_else(Instant::now));
-        match following.stuck_since.is_some_and(|since| since.elapsed() > STUCK) {
+        match following.has_been_stuck(answers) {
             false => Ok((Role::Following(following), 4 * STEADY)),
             true if following.was_rewound => {
                 Ok(broken("it cannot replicate from the primary, probably because it is too far behind"))
