@@ -21,7 +21,7 @@ test-slow test-compose test-apps torture scenarios: build
 endif
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 demo: ## start a whole cluster in one process, deploy examples/guestbook; Ctrl-C ends it
 	@hack/setup.sh

@@ -4,7 +4,7 @@
 #
 # usage: hack/test-slow.sh [SLICE…]     these slices side by side, or all
 #        hack/test-slow.sh --nightly    those that no slice has, and many rounds of the tests that have rounds
-#        hack/test-slow.sh --list       the slices, one per line
+#        hack/test-slow.sh --list       the slices, one per line, and the nightly tests
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -106,7 +106,11 @@ run_nightly() {
 case ${1:-} in
     '') run_slices "${!slices[@]}" ;;
     --nightly) run_nightly ;;
-    --list) for slice in "${!slices[@]}"; do echo "$slice ${slices[slice]}"; done ;;
+    --list)
+        for slice in "${!slices[@]}"; do echo "$slice ${slices[slice]}"; done
+        echo "nightly ${nightly[*]}"
+        ;;
+    --help) sed -n '2,/^set/s/^# \?//p' hack/test-slow.sh ;;
     *) run_slices "$@" ;;
 esac
 [ ${#failed[@]} -eq 0 ] || { printf 'FAILED slow tests: %s\n' "${failed[@]}" >&2; exit 1; }

@@ -35,7 +35,19 @@ class Verify(unittest.TestCase):
         self.expect("echo $$ >~/pid; exec hack/verify.py verify", -9)
         self.expect("hack/verify.py passed", 1, "2 of 3 steps")
         self.expect("touch ~/mended; hack/verify.py verify", 0, "FAILED: exit code 1")
-        self.expect("hack/verify.py passed", 0)
+        self.expect("hack/verify.py passed", 0, "`test -e ~/mended` passed only when repeated")
+
+    def test_a_step_does_not_outlive_a_killed_run(self) -> None:
+        self.commit("flock ~/held sh -c 'kill -9 $(cat ~/pid); sleep 30'")
+        self.expect("echo $$ >~/pid; exec hack/verify.py verify", -9)
+        self.expect("flock --timeout 15 ~/held true", 0)
+
+    def test_neither_an_empty_list_nor_a_broken_pipeline_nor_a_damaged_record_passes(self) -> None:
+        self.commit()
+        self.expect("hack/verify.py passed", 1, "at least one command")
+        self.commit("false | cat")
+        self.expect("hack/verify.py verify", 1, "FAILED: exit code 1")
+        self.expect("truncate -s 9 ~/.cache/*/*/verify/record.json; hack/verify.py passed", 1, "record.json is damaged")
 
     def test_a_skipped_test_fails(self) -> None:
         self.commit("echo SKIPPED browsers: none is installed")

@@ -57,7 +57,10 @@ class Record:
             fcntl.flock(os.open(self.folder, os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             sys.exit(f"verify: `make {suite}` is running on this commit; wait until it has ended")
-        self.attempts = [Attempt(**one) for one in json.loads(self.file.read_text())] if self.file.exists() else []
+        try:
+            self.attempts = [Attempt(**one) for one in json.loads(self.file.read_text())] if self.file.exists() else []
+        except (ValueError, TypeError) as error:
+            sys.exit(f"verify: {self.file} is damaged ({error}); remove it to run all steps again")
 
     def add(self, attempt: Attempt) -> None:
         self.attempts.append(attempt)
@@ -77,6 +80,16 @@ class Record:
         return "\n".join(["| step | minutes | result |", "|---|---|---|", *rows, total])
 
 
+def steps_of(suite: str) -> list[str]:
+    try:
+        steps = tomllib.loads((ROOT / "hack/checks.toml").read_text("utf-8-sig")).get(suite)
+    except ValueError as error:
+        sys.exit(f"verify: hack/checks.toml is not TOML in UTF-8: {error}")
+    if not (steps and isinstance(steps, list) and all(isinstance(step, str) for step in steps)):
+        sys.exit(f"verify: `{suite}` in hack/checks.toml must be a list of at least one command")
+    return steps
+
+
 def environment() -> dict[str, str]:
     """Without the caller's PONTOON_ and make variables, which could choose another binary or fewer tests."""
     kept = ("PONTOON_RELEASED_DATA", "PONTOON_DEBIAN_MIRROR")
@@ -87,7 +100,9 @@ def environment() -> dict[str, str]:
 
 def run(step: str, log: Path, hours: int) -> Attempt:
     print(f"verify: {step}; its output is in {log}", flush=True)
-    began, words = time.monotonic(), ["timeout", "--kill-after=60", f"{hours}h", "sh", "-ec", step]
+    # The step ends with this process, even if that is killed.
+    limited = ["setpriv", "--pdeathsig=TERM", "timeout", "--kill-after=60", f"{hours}h"]
+    began, words = time.monotonic(), [*limited, "bash", "-o", "pipefail", "-ec", step]
     with (
         log.open("w") as out,
         subprocess.Popen(words, cwd=ROOT, env=environment(), stdin=subprocess.DEVNULL, stdout=out, stderr=out) as child,
@@ -104,20 +119,27 @@ def run(step: str, log: Path, hours: int) -> Attempt:
 
 def main(action: str) -> None:
     suite, commit = "verify" if action == "passed" else action, clean_commit()
-    steps, record = tomllib.loads((ROOT / "hack/checks.toml").read_text())[suite], Record(commit, suite)
+    steps, record = steps_of(suite), Record(commit, suite)
     for step in record.missing(steps) if action != "passed" else []:
         attempt = run(step, record.folder / f"{len(record.attempts) + 1}.log", STEP_HOURS[suite])
-        if clean_commit() != commit:
-            sys.exit(f"verify: the checkout has left {commit} during `{step}`, which is therefore not recorded")
+        if git("status", "--porcelain") or git("rev-parse", "HEAD") != commit:
+            sys.exit(f"verify: the checkout has changed during `{step}`, which is therefore not recorded")
         record.add(attempt)
-    print(record.table())
+        print(f"verify: {attempt.failure or 'passed'}", flush=True)
+    if record.attempts:
+        print(record.table())
     if missing := record.missing(steps):
-        sys.exit(f"verify: {len(missing)} of {len(steps)} steps have not passed on {commit}; `make {suite}` runs them")
+        summary = f"verify: {len(missing)} of {len(steps)} steps have not passed on {commit}; `make {suite}` runs them:"
+        sys.exit("\n  ".join([summary, *missing]))
+    print(f"verify: all steps have passed on {commit}")
+    for step in sorted({attempt.step for attempt in record.attempts if attempt.failure}):
+        print(f"warning: `{step}` passed only when repeated; unless the machine was the cause, that is a bug to fix")
 
 
 if __name__ == "__main__":
     if sys.argv[1:] not in (["verify"], ["nightly"], ["passed"]):
-        sys.exit(__doc__)
+        print(__doc__, file=sys.stderr)
+        sys.exit(0 if sys.argv[1:] == ["--help"] else 2)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         main(sys.argv[1])
