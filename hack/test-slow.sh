@@ -110,7 +110,7 @@ case ${1:-} in
         for slice in "${!slices[@]}"; do echo "$slice ${slices[slice]}"; done
         echo "nightly ${nightly[*]}"
         ;;
-    --help) sed -n '2,/^set/s/^# \?//p' hack/test-slow.sh ;;
+    -h | --help) sed -n '2,/^set/s/^# \?//p' hack/test-slow.sh ;;
     *) run_slices "$@" ;;
 esac
 [ ${#failed[@]} -eq 0 ] || { printf 'FAILED slow tests: %s\n' "${failed[@]}" >&2; exit 1; }

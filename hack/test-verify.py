@@ -43,8 +43,9 @@ class Verify(unittest.TestCase):
         self.expect("flock --timeout 15 ~/held true", 0)
 
     def test_neither_an_empty_list_nor_a_broken_pipeline_nor_a_damaged_record_passes(self) -> None:
-        self.commit()
-        self.expect("hack/verify.py passed", 1, "at least one command")
+        for steps in [], [""]:
+            self.commit(*steps)
+            self.expect("hack/verify.py passed", 1, "at least one command")
         self.commit("false | cat")
         self.expect("hack/verify.py verify", 1, "FAILED: exit code 1")
         self.expect("truncate -s 9 ~/.cache/*/*/verify/record.json; hack/verify.py passed", 1, "record.json is damaged")

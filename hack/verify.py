@@ -83,9 +83,9 @@ class Record:
 def steps_of(suite: str) -> list[str]:
     try:
         steps = tomllib.loads((ROOT / "hack/checks.toml").read_text("utf-8-sig")).get(suite)
-    except ValueError as error:
-        sys.exit(f"verify: hack/checks.toml is not TOML in UTF-8: {error}")
-    if not (steps and isinstance(steps, list) and all(isinstance(step, str) for step in steps)):
+    except (OSError, ValueError) as error:
+        sys.exit(f"verify: cannot read hack/checks.toml as TOML in UTF-8: {error}")
+    if not (steps and isinstance(steps, list) and all(isinstance(step, str) and step.strip() for step in steps)):
         sys.exit(f"verify: `{suite}` in hack/checks.toml must be a list of at least one command")
     return steps
 
@@ -110,7 +110,7 @@ def run(step: str, log: Path, hours: int) -> Attempt:
         try:
             code = child.wait()
         finally:
-            # `timeout` passes it on to all that the step has started.
+            # `timeout` passes it on to the step's process group. What runs under a `timeout` of its own ends by that.
             child.terminate()
     skipped = SKIPPED.search(log.read_text(errors="replace"))
     failure = f"exit code {code}" if code else skipped and skipped[0]
