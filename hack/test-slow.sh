@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 
 # How the names of a slice's tests begin. The last slice also takes every long test that is not named here.
 readonly -a slices=(
-    'scenarios::one_server servers::rescue servers::pool findings'
+    'scenarios::one_server servers::rescue servers::pool'
     'scenarios::two_servers_and_a_home_1 servers::signatures'
     'scenarios::two_servers_and_a_home_2 servers::tutorial'
     'scenarios::two_servers_and_a_home_3 servers::install'
@@ -18,7 +18,7 @@ readonly -a slices=(
     'scenarios::three_sites_2 servers::upkeep'
     'scenarios::three_sites_3 released::from_1_0'
     'scenarios::three_sites_4 backups'
-    'released::everyday'
+    'released::everyday findings'
     'torture::seeds names nat point_in_time'
     'disaster replication compose services volumes'
     'older_disks acme deploying failures joining links'
