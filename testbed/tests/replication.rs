@@ -306,7 +306,7 @@ fn the_service_survives_its_users_and_says_what_they_did() -> Result<()> {
 }
 
 /// Cuts the primary off, does something on the site of the next one, and waits until the former is a member again.
-fn rejoin_after(meanwhile: impl FnOnce(&Lab, Site) -> Result<()>) -> Result<()> {
+fn rejoin_within(limit: Duration, meanwhile: impl FnOnce(&Lab, Site) -> Result<()>) -> Result<()> {
     replicated(|database| {
         let (lab, old) = (&database.lab, database.until_healthy()?.primary()?);
         lab.move_leader(old.others()[0])?;
@@ -318,7 +318,7 @@ fn rejoin_after(meanwhile: impl FnOnce(&Lab, Site) -> Result<()>) -> Result<()> 
         })?;
         meanwhile(lab, new)?;
         lab.heal()?;
-        until("the former primary to rejoin", 3 * PATIENCE, || {
+        until("the former primary to rejoin", limit, || {
             let replication = database.replication()?;
             ensure!(replication.settled, "{replication:?}");
             Ok(())
@@ -329,7 +329,7 @@ fn rejoin_after(meanwhile: impl FnOnce(&Lab, Site) -> Result<()>) -> Result<()> 
 /// As if the primary had been copied after the fork.
 #[test]
 fn a_former_primary_is_replaced_if_the_next_lacks_the_wal_for_its_rewind() -> Result<()> {
-    rejoin_after(|lab, new| {
+    rejoin_within(3 * PATIENCE, |lab, new| {
         let script = r#"sql() { /usr/lib/postgresql/17/bin/psql -XqAt -h /tmp -U postgres -c "$1"; }
             first=$(sql "SELECT pg_walfile_name(pg_switch_wal())")
             sql "CREATE TABLE replicated_this_far ()"
@@ -342,7 +342,7 @@ fn a_former_primary_is_replaced_if_the_next_lacks_the_wal_for_its_rewind() -> Re
 
 #[test]
 fn a_former_primary_rejoins_although_the_app_holds_all_connections() -> Result<()> {
-    rejoin_after(|lab, new| {
+    rejoin_within(2 * PATIENCE, |lab, new| {
         // Sessions that wait for their input take little memory. Each one that is refused tries again.
         let session = "until sleep 600 | /usr/lib/postgresql/17/bin/psql -h /tmp -U app app; do sleep 10; done";
         let container = "$(docker ps --quiet --filter name=db.server)";
