@@ -344,9 +344,9 @@ fn a_former_primary_is_replaced_if_the_next_lacks_the_wal_for_its_rewind() -> Re
 fn a_former_primary_rejoins_although_the_app_holds_all_connections() -> Result<()> {
     rejoin_within(2 * PATIENCE, |lab, new| {
         // Sessions that wait for their input take little memory. Each one that is refused tries again.
-        let session = "until sleep 600 | /usr/lib/postgresql/17/bin/psql -h /tmp -U app app; do sleep 10; done";
+        let session = "until /usr/lib/postgresql/17/bin/psql -h /tmp -U app app <>/tmp/silent; do sleep 10; done";
         let container = "$(docker ps --quiet --filter name=db.server)";
-        let hold = format!("for n in $(seq 100); do ({session}) & done; wait");
+        let hold = format!("mkfifo /tmp/silent; for n in $(seq 100); do ({session}) & done; wait");
         lab.machines.on(new, &format!("docker exec --detach {container} sh -c '{hold}'"))?;
         let as_role = "/usr/lib/postgresql/17/bin/psql -h /tmp -U app app -c ''";
         until("a full pool", PATIENCE, || {
