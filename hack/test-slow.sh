@@ -18,7 +18,7 @@ readonly -a slices=(
     'scenarios::three_sites_2 servers::upkeep'
     'scenarios::three_sites_3 released::from_1_0'
     'scenarios::three_sites_4 backups'
-    'released::everyday findings'
+    'released::everyday findings git_sync'
     'torture::seeds names nat point_in_time'
     'disaster replication compose services volumes'
     'older_disks acme deploying failures joining links'
@@ -33,7 +33,8 @@ readonly -a nightly=(
     # They need the machine to themselves.
     dashboard faults
     # More cases of features that `make verify` tests too, for which its 150 minutes have no room.
-    autoscale base_images compose::dumps drill git_sync pools services::everyday services::operations
+    autoscale base_images compose::dumps drill pools services::everyday services::operations
+    git_sync::a_compose git_sync::a_deploy_key git_sync::a_token git_sync::private git_sync::rules
     names::a_drill names::the_zone nat::a_home nat::two_homes
     replication::a_memory replication::connections replication::the_service
 )
