@@ -229,7 +229,7 @@ fn rules_choose_the_commits_by_path_message_ci_and_tag() -> Result<()> {
 
     ensure!(scene.pontoon("git connect --wait-for-ci", "")?.contains("no checks yet"));
     let tested = scene.push("main", "web/page", "tested")?;
-    for (state, printed) in [("pending", "are running"), ("failure", "has failed"), ("success", "v3 is live")] {
+    for (state, printed) in [("pending", "running (tests)"), ("failure", "failed (tests)"), ("success", "v3 is live")] {
         scene.gitea.send(
             "owner",
             "POST",

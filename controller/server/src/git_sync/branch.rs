@@ -4,7 +4,6 @@ use pontoon_core::command::GitNote;
 use pontoon_model::git::{Attempt, GitRow, Outcome};
 
 use super::attempt::{FETCHED, advanced, conclude, is_unchanged, url_of};
-use super::forge::Verdict;
 use super::task::Watcher;
 use crate::rest::error::{ApiError, ApiResult};
 
@@ -80,16 +79,7 @@ impl Watcher {
             return Ok(None);
         }
         let forge = self.forge.as_mut().ok_or_else(|| ApiError::conflict(NEEDS_FORGE))?;
-        Ok(match forge.checks(commit).await.map_err(|error| error.failed_to("read the checks of a commit"))? {
-            Some(Verdict::Success) => None,
-            Some(Verdict::Pending) => Some("note: its checks are running".to_owned()),
-            Some(Verdict::Failure) => {
-                Some("warning: a check has failed; it is deployed if that passes when it is run again".to_owned())
-            }
-            None => Some(
-                "note: it has no checks yet; if it gets none, run `pontoon git connect --wait-for-ci=false`".to_owned(),
-            ),
-        })
+        Ok(forge.checks(commit).await.map_err(|error| error.failed_to("read the checks of a commit"))?.obstacle())
     }
 
     async fn report_head(&mut self) -> ApiResult<()> {

@@ -63,7 +63,7 @@ pub(crate) async fn connect(
     let source = body.source.clone().or(kept);
 
     let mut checkout = Checkout::new(&sync, address.clone(), credentials.clone()).await?;
-    let source = tried(&mut checkout, source.checked().map_err(ApiError::invalid)?).await?;
+    let (source, tip) = tried(&mut checkout, source.checked().map_err(ApiError::invalid)?).await?;
     if let Some(project) = project {
         checkout.check_has_compose_file(project, &source).await?;
     }
@@ -71,6 +71,9 @@ pub(crate) async fn connect(
     let forge = find_forge(&sync, &address, &body, same.and_then(|remote| remote.forge.clone()), &mut notes).await?;
     if source.wait_for_ci.is_some() && forge.is_none() {
         return Err(ApiError::invalid(NEEDS_FORGE));
+    }
+    if let Some((forge, token)) = forge.clone().zip(credentials.token.clone()) {
+        notes.extend(try_permissions(ForgeClient::new(&sync.downloads, forge, token)?, &source, &tip).await?);
     }
     if before.previews.is_some() && (same.is_none() || forge.is_none()) {
         notes.push("previews are off, since they were set up for the previous connection".to_owned());
@@ -128,7 +131,7 @@ pub(crate) async fn inspect(
     let mut checkout = Checkout::new(&sync, address, credentials).await?;
     let source = body.source.checked().map_err(ApiError::invalid)?;
     let branch = GitSource { branch: source.branch.clone(), ..GitSource::default() };
-    let branch = tried(&mut checkout, branch).await?.branch.unwrap_or_default();
+    let branch = tried(&mut checkout, branch).await?.0.branch.unwrap_or_default();
     checkout.fetch(&[(&format!("refs/heads/{branch}"), FETCHED)], 1).await?;
     let commit = checkout.inspect(|repository, _| repository.describe(FETCHED)).await?;
     let packed = checkout.pack(&commit.id, &source, true).await?;
@@ -214,17 +217,17 @@ async fn checked_token(given: &str, urls: &[Url]) -> ApiResult<String> {
     Ok(token.to_owned())
 }
 
-/// Checks that the branch and the paths exist, and fills in the default branch.
-async fn tried(checkout: &mut Checkout, source: GitSource) -> ApiResult<GitSource> {
+/// Checks that the branch and the paths exist, and fills in the default branch. Also returns its newest commit.
+async fn tried(checkout: &mut Checkout, source: GitSource) -> ApiResult<(GitSource, String)> {
     let default = checkout.default_branch().await?.filter(|name| GitSource::is_branch(name));
     let branch = source.branch.clone().or_else(|| default.clone());
     let branch = branch.ok_or_else(|| {
         ApiError::invalid("the repository has no default branch; push a commit, or name one with --branch")
     })?;
-    if !checkout.tips(&[&branch]).await?.contains_key(&branch) {
+    let Some(tip) = checkout.tips(&[&branch]).await?.remove(&branch) else {
         let hint = default.map(|name| format!("; its default branch is {name}")).unwrap_or_default();
         return Err(ApiError::invalid(format!("the repository has no branch {branch}{hint}")));
-    }
+    };
     let (dir, paths) =
         (source.dir.clone(), Vec::from_iter(source.watch.iter().flatten().chain(&source.manifest).cloned()));
     if dir.is_some() || !paths.is_empty() {
@@ -241,7 +244,24 @@ async fn tried(checkout: &mut Checkout, source: GitSource) -> ApiResult<GitSourc
             )));
         }
     }
-    Ok(GitSource { branch: Some(branch), ..source })
+    Ok((GitSource { branch: Some(branch), ..source }, tip))
+}
+
+/// Refuses a token with which nothing would ever be deployed. Returns warnings about what else it may not do.
+async fn try_permissions(mut forge: ForgeClient, source: &GitSource, tip: &str) -> ApiResult<Vec<String>> {
+    const NO_APPS: &str = "note: Pontoon waits for GitHub Actions and for commit statuses. This token cannot read the \
+        checks of other apps; use a classic token if you need those";
+    const NO_STATUSES: &str = "warning: the token may not set commit statuses; let it write them, or connect with \
+        USER:TOKEN, which uses no API";
+    let mut notes = Vec::new();
+    if source.wait_for_ci.is_some() {
+        let checks = forge.checks(tip).await.map_err(|error| error.failed_to("wait for CI"))?;
+        notes.extend(checks.lacks_apps.then(|| NO_APPS.to_owned()));
+    }
+    if !forge.may_set_statuses().await {
+        notes.push(NO_STATUSES.to_owned());
+    }
+    Ok(notes)
 }
 
 async fn find_forge(

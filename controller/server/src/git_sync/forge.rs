@@ -1,5 +1,6 @@
 //! The APIs of GitHub, GitLab and Gitea: pull requests, commit statuses, comments and webhooks. Gitea's is mostly that of GitHub.
 
+mod checks;
 #[cfg(test)]
 mod tests;
 
@@ -34,6 +35,8 @@ pub(super) enum ForgeError {
     RateLimited,
     #[error("the forge answers {status} ({message}){}", hint(*status))]
     Refused { status: StatusCode, message: String },
+    #[error("the token may not read the workflow runs; give it the permission \"Actions: read\"")]
+    HiddenWorkflows,
     #[error("the forge does not answer: {0}")]
     Unreachable(String),
     #[error("the forge's answer is not that of an API that Pontoon knows")]
@@ -56,6 +59,10 @@ impl ForgeError {
     pub(super) fn is_gone(&self) -> bool {
         matches!(self, Self::Refused { status: StatusCode::NOT_FOUND, .. })
     }
+
+    fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Refused { status: StatusCode::FORBIDDEN, .. })
+    }
 }
 
 /// An open pull request.
@@ -68,8 +75,7 @@ pub(super) struct Pull {
     pub(super) branch: Option<String>,
 }
 
-/// From best to worst.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Success,
     Pending,
@@ -177,37 +183,13 @@ impl ForgeClient {
         self.send(Method::POST, &format!("/statuses/{}", status.commit), Some(body)).await.map(drop)
     }
 
-    /// The worst of a commit's checks, without our own statuses. `None` if it has none.
-    pub(super) async fn checks(&mut self, commit: &str) -> Result<Option<Verdict>, ForgeError> {
-        let verdict = |state: &Value| match state.as_str().unwrap_or_default() {
-            "success" | "neutral" | "skipped" | "warning" => Verdict::Success,
-            "failure" | "failed" | "error" | "cancelled" | "canceled" | "timed_out" | "startup_failure" => {
-                Verdict::Failure
-            }
-            _ => Verdict::Pending,
-        };
-        if self.forge.kind == ForgeKind::GitLab {
-            // The newest comes first, and replaces the others. One that was skipped has tested nothing.
-            let pipelines = self.list(&format!("/pipelines?sha={commit}&"), "").await?;
-            let newest =
-                pipelines.iter().find(|pipeline| pipeline["source"] != "external" && pipeline["status"] != "skipped");
-            return Ok(newest.map(|pipeline| verdict(&pipeline["status"])));
-        }
-        let statuses = self.list(&format!("/commits/{commit}/status?"), "/statuses").await?;
-        let others = statuses
-            .iter()
-            .filter(|status| !status["context"].as_str().is_some_and(|name| name.starts_with("pontoon/")));
-        // Gitea calls it `status`.
-        let mut worst = others.map(|status| verdict(status.get("state").unwrap_or(&status["status"]))).max();
-        if self.forge.kind == ForgeKind::GitHub {
-            // Every installed app has a suite, which stays queued if it runs nothing. That of a workflow is also empty until its jobs begin.
-            let suites = self.list(&format!("/commits/{commit}/check-suites?"), "/check_suites").await?;
-            let running = suites
-                .iter()
-                .filter(|suite| suite["latest_check_runs_count"] != 0 || suite["app"]["slug"] == "github-actions");
-            worst = worst.max(running.map(|suite| verdict(&suite["conclusion"])).max());
-        }
-        Ok(worst)
+    /// Tries that on a commit that cannot exist, since a status can never be removed.
+    pub(super) async fn may_set_statuses(&mut self) -> bool {
+        let commit = &"0".repeat(40);
+        let status = Status { commit, context: "pontoon", verdict: Verdict::Pending, description: "", url: None };
+        let Err(error) = self.set_status(&status).await else { return true };
+        // GitHub answers 422 for the commit, and 404 to a classic token of somebody who may only read.
+        !(error.is_forbidden() || error.is_gone() && self.forge.kind == ForgeKind::GitHub)
     }
 
     /// For a client of the API's top: the URLs of the repositories that the token's owner works on.

@@ -7,12 +7,12 @@ use expect_test::expect;
 
 use super::*;
 
-const SHA: &str = "6dcb09b5b57875f334f61aebed695e2e4193db5e";
+pub(super) const SHA: &str = "6dcb09b5b57875f334f61aebed695e2e4193db5e";
 
 type Requests = Arc<Mutex<Vec<String>>>;
 
 /// A forge that gives these answers in turn, and notes the requests.
-async fn forge(kind: ForgeKind, answers: Vec<(u16, Value)>) -> (ForgeClient, Requests) {
+pub(super) async fn forge(kind: ForgeKind, answers: Vec<(u16, Value)>) -> (ForgeClient, Requests) {
     let (requests, answers) = (Requests::default(), Arc::new(Mutex::new(answers.into_iter())));
     let seen = requests.clone();
     let answer = move |method: Method, uri: http::Uri, headers: HeaderMap, body: String| async move {
@@ -21,11 +21,15 @@ async fn forge(kind: ForgeKind, answers: Vec<(u16, Value)>) -> (ForgeClient, Req
         let (status, answer) = answers.lock().unwrap().next().unwrap();
         (StatusCode::from_u16(status).unwrap(), answer.to_string()).into_response()
     };
+    (client_of(kind, axum::Router::new().fallback(answer)).await, requests)
+}
+
+pub(super) async fn client_of(kind: ForgeKind, server: axum::Router) -> ForgeClient {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let api = format!("http://{}/repo", listener.local_addr().unwrap());
-    pontoon_kit::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+    pontoon_kit::spawn(axum::serve(listener, server).into_future());
     let downloads = Downloads::new(&["127.0.0.0/8".parse().unwrap()]);
-    (ForgeClient::new(&downloads, Forge { kind, api }, "token".into()).unwrap(), requests)
+    ForgeClient::new(&downloads, Forge { kind, api }, "token".into()).unwrap()
 }
 
 fn failure() -> Status<'static> {
@@ -148,38 +152,10 @@ async fn the_pull_requests_of_bots_count_as_those_of_outsiders() {
 }
 
 #[tokio::test]
-async fn on_github_all_statuses_and_workflows_of_all_pages_must_pass() {
-    let suite = |slug: &str, runs: u32, conclusion: Value| json!({ "app": { "slug": slug }, "latest_check_runs_count": runs, "conclusion": conclusion });
-    let (ours, idle) = (json!({ "context": "pontoon/shop", "state": "pending" }), suite("netlify", 0, Value::Null));
-    let passed = suite("github-actions", 2, json!("success"));
-    for (status, second_page, expected) in [
-        (ours.clone(), passed.clone(), Some(Verdict::Success)),
-        (ours.clone(), idle.clone(), None),
-        (ours.clone(), suite("github-actions", 0, Value::Null), Some(Verdict::Pending)),
-        (ours, suite("circleci", 1, json!("timed_out")), Some(Verdict::Failure)),
-        (json!({ "context": "ci/jenkins", "state": "pending" }), passed, Some(Verdict::Pending)),
-    ] {
-        let statuses = [json!([status]), json!([])].map(|page| json!({ "statuses": page }));
-        let suites = [json!([idle]), json!([second_page]), json!([])].map(|page| json!({ "check_suites": page }));
-        let (mut forge, requests) =
-            forge(ForgeKind::GitHub, statuses.into_iter().chain(suites).map(|page| (200, page)).collect()).await;
-        assert_eq!(forge.checks(SHA).await.unwrap(), expected, "{status} {second_page}");
-        assert_eq!(
-            requests.lock().unwrap()[3],
-            format!("GET /repo/commits/{SHA}/check-suites?per_page=50&limit=50&page=2")
-        );
-    }
-}
-
-#[tokio::test]
-async fn on_gitlab_the_newest_pipeline_of_its_own_ci_decides() {
-    let pipeline = |source: &str, status: &str| json!({ "source": source, "status": status });
-    for (pipelines, expected) in [
-        (json!([pipeline("web", "success"), pipeline("push", "failed")]), Some(Verdict::Success)),
-        (json!([pipeline("external", "success"), pipeline("push", "manual")]), Some(Verdict::Pending)),
-        (json!([pipeline("push", "skipped")]), None),
-    ] {
-        let (mut forge, _) = forge(ForgeKind::GitLab, vec![(200, pipelines), (200, json!([]))]).await;
-        assert_eq!(forge.checks(SHA).await.unwrap(), expected);
+async fn the_permission_for_statuses_is_tried_on_no_real_commit() {
+    for (status, is_allowed) in [(422, true), (403, false), (404, false)] {
+        let (mut forge, requests) = forge(ForgeKind::GitHub, vec![(status, json!({}))]).await;
+        assert_eq!(forge.may_set_statuses().await, is_allowed, "{status}");
+        assert!(requests.lock().unwrap()[0].starts_with(&format!("POST /repo/statuses/{} ", "0".repeat(40))));
     }
 }
