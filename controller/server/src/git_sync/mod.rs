@@ -10,6 +10,7 @@ pub(crate) mod connect;
 pub(crate) mod events;
 mod forge;
 pub(crate) mod handlers;
+mod lfs;
 mod previews;
 pub(crate) mod problems;
 mod referred;

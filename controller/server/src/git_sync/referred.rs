@@ -1,9 +1,6 @@
 //! Packs a commit with what it only refers to: its submodules, and its files in Git LFS.
 
-use std::time::Duration;
-
-use http::header::{ACCEPT, CONTENT_TYPE};
-use http::{HeaderMap, HeaderName};
+use http::HeaderMap;
 use pontoon_api::ErrorCode;
 use pontoon_api::builds::source::{DOWNLOAD_TIMEOUT, MAX_PACKED};
 use pontoon_model::git::GitSource;
@@ -11,23 +8,18 @@ use pontoon_model::{Digest, MemoryBytes};
 use pontoon_source::commit::{LARGE_FILES, Missing, Object, PackedCommit, Wanted};
 use pontoon_source::packed::Packed;
 use ring::digest::{Context, SHA256};
-use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
 use super::address::Address;
 use super::checkout::{Checkout, Credentials, disk};
+use super::lfs;
 use crate::builds::git::basic_login;
-use crate::causes::with_causes;
 use crate::rest::error::{ApiError, ApiResult};
 
 /// Each round finds the submodules of the submodules before.
 const MOST_ROUNDS: usize = 6;
 /// Of large files in one request, as the client of Git LFS asks.
 const BATCH: usize = 100;
-const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
-/// In bytes, of the answer to that.
-const MAX_ANSWER: usize = 4 << 20;
-const LFS: &str = "application/vnd.git-lfs+json";
 
 impl Checkout {
     /// The commit must have been fetched. Other repositories get our credentials only if it is `trusted`.
@@ -90,11 +82,12 @@ impl Checkout {
             };
             let what = if large_file(&batch[0]).is_some() { "the file in Git LFS" } else { "the submodule" };
             fetching.await.map_err(|error| {
+                let error = error.within(&format!("cannot fetch {what} {}", path.display()));
+                if error.is_transient() {
+                    return error;
+                }
                 let why = error.into_detail().message;
-                refused(&format!(
-                    "cannot fetch {what} {}: {why}. If the app does not need it, add it to .pontoonignore",
-                    path.display()
-                ))
+                refused(&format!("{why}. If the app does not need it, add it to .pontoonignore"))
             })?;
             if self.sync.repositories.is_too_large(self.folder.path()).await? {
                 return Err(refused(
@@ -109,52 +102,25 @@ impl Checkout {
     async fn fetch_large(&self, address: &Address, credentials: &Credentials, batch: &[Missing]) -> ApiResult<()> {
         let url = format!("{}.git/info/lfs/objects/batch", address.text.trim_end_matches(".git"));
         let files = Vec::from_iter(batch.iter().filter_map(large_file));
-        let objects = Vec::from_iter(files.iter().map(|(digest, size)| json!({ "oid": digest, "size": size })));
-        let body = json!({ "operation": "download", "transfers": ["basic"], "objects": objects }).to_string();
-        let mut request =
-            self.sync.downloads.api_client(&url)?.post(&url).header(ACCEPT, LFS).header(CONTENT_TYPE, LFS);
+        let mut request = self.sync.downloads.api_client(&url)?.post(&url);
         if let Some(token) = &credentials.token {
             request = request.header("authorization", basic_login(token));
         }
-        let failed = |error: reqwest::Error| refused(&with_causes(&error));
-        let (mut response, mut bytes) =
-            (request.body(body).timeout(BATCH_TIMEOUT).send().await.map_err(failed)?, Vec::new());
-        if !response.status().is_success() {
-            return Err(refused(&format!(
-                "{url} answers {}; a private repository needs --token-stdin for this",
-                response.status()
-            )));
-        }
-        while let Some(part) = response.chunk().await.map_err(failed)?.filter(|_| bytes.len() < MAX_ANSWER) {
-            bytes.extend_from_slice(&part);
-        }
-        let answer: Value = serde_json::from_slice(&bytes).map_err(|_| {
-            refused(&format!("{url} does not answer as Git LFS does; check that the server has it turned on"))
-        })?;
+        let answer = lfs::Batch::ask(request, &files).await?;
         for (missing, (digest, size)) in batch.iter().zip(files) {
-            let object =
-                answer["objects"].as_array().into_iter().flatten().find(|object| object["oid"] == digest.to_string());
-            let action = object.map_or(&Value::Null, |object| &object["actions"]["download"]);
-            let lost =
-                || refused(&format!("the server does not have {}; run `git lfs push --all`", missing.path.display()));
-            self.download(action["href"].as_str().ok_or_else(lost)?, &action["header"], digest, size).await?;
+            let (url, headers) = answer.download_of(digest, &missing.path)?;
+            self.download(url, headers, digest, size).await?;
         }
         Ok(())
     }
 
-    async fn download(&self, url: &str, given: &Value, digest: Digest, size: u64) -> ApiResult<()> {
-        let mut headers = HeaderMap::new();
-        for (name, value) in given.as_object().into_iter().flatten() {
-            if let (Ok(name), Some(Ok(value))) = (name.parse::<HeaderName>(), value.as_str().map(str::parse)) {
-                headers.insert(name, value);
-            }
-        }
-        let (mut download, folder) =
-            (self.sync.downloads.open_any(url, headers).await?, self.folder.path().join(LARGE_FILES));
+    async fn download(&self, url: &str, headers: HeaderMap, digest: Digest, size: u64) -> ApiResult<()> {
+        let mut download = self.sync.downloads.open_any(url, headers).await.map_err(lfs::download_error)?;
+        let folder = self.folder.path().join(LARGE_FILES);
         tokio::fs::create_dir_all(&folder).await.map_err(disk)?;
         let mut file = tokio::fs::File::create(folder.join("incoming")).await.map_err(disk)?;
         let (mut hash, mut length) = (Context::new(&SHA256), 0);
-        while let Some(part) = download.next().await?.filter(|_| length <= size) {
+        while let Some(part) = download.next().await.map_err(lfs::download_error)?.filter(|_| length <= size) {
             length += part.len() as u64;
             hash.update(&part);
             file.write_all(&part).await.map_err(disk)?;
