@@ -7,7 +7,7 @@ use std::process::{Output, Stdio};
 use std::str::FromStr;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
 use pontoon_api::{Controller, Host};
 use pontoon_kit::shell;
@@ -23,6 +23,8 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 pub const ADDRESS_LABEL: &str = "pontoon/ssh";
 /// Exit code of `ssh` for its own errors.
 const SSH_FAILED: i32 = 255;
+/// Exit code of the command that cloud-init forces on the keys of a disabled user, such as root at EC2.
+const USER_DISABLED: i32 = 142;
 /// Exit code of [`as_root`] if it cannot become root: `EX_NOPERM` of sysexits.h.
 const NOT_ROOT: i32 = 77;
 
@@ -192,6 +194,9 @@ impl Ssh {
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned());
         }
+        if output.status.code() == Some(USER_DISABLED) {
+            bail!(wrong_user(machine, &String::from_utf8_lossy(&output.stdout), own_command()));
+        }
         let known = explain(machine, &ssh, output.status.code(), &said);
         Err(anyhow!(known.unwrap_or_else(|| format!("`{ssh}` failed with {}: {}", output.status, said.trim()))))
     }
@@ -250,6 +255,27 @@ fn explain(machine: &Destination, ssh: &str, code: Option<i32>, said: &str) -> O
     }
 }
 
+fn own_command() -> Vec<String> {
+    std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect()
+}
+
+/// cloud-init has `printed` the right user, or `NONE`.
+fn wrong_user(machine: &Destination, printed: &str, mut command: Vec<String>) -> String {
+    let user = printed.split_once("login as the user \"").and_then(|(_, rest)| rest.split_once('"'));
+    let address = |(user, _): (&str, _)| Destination { user: Some(user.to_owned()), ..machine.clone() }.to_string();
+    let right = user.filter(|(user, _)| *user != "NONE").map(address);
+    let Some(right) = right.filter(|right| right.parse::<Destination>().is_ok()) else {
+        return format!("{machine} may not log in ({}): use the user that your provider names", printed.trim());
+    };
+    let mut typed = command.iter_mut().filter(|word| word.parse().as_ref() == Ok(machine));
+    // A name from ~/.ssh/config may also be the value of an option.
+    let (Some(word), None) = (typed.next(), typed.next()) else {
+        return format!("{machine} may not log in: use the address {right}");
+    };
+    *word = right;
+    format!("{machine} may not log in, and the machine names another user. Run:\n  {}", shell::line(&command))
+}
+
 /// A command that runs a shell script as root, with sudo if necessary.
 pub fn as_root(script: &str, arguments: &[&str]) -> String {
     // `-n`: a question for a password could not be answered.
@@ -267,6 +293,21 @@ mod tests {
         let explained = |said| explain(&"root@new".parse().unwrap(), "ssh root@new", Some(1), said);
         assert_eq!(explained("reading\nerror: it still runs\n").unwrap(), "on new: it still runs");
         assert_eq!(explained("sh: 1: syntax error: unexpected end\n"), None);
+    }
+
+    #[test]
+    fn a_disabled_user_gets_the_corrected_command() {
+        for (address, user, command, end) in [
+            ("root@a:22", "admin", "pontoon machine add root@a:22 -y", "\n  pontoon machine add admin@a:22 -y"),
+            ("web", "ubuntu", "pontoon machine add --name web web", "use the address ubuntu@web"),
+            ("root@a", "ubuntu", "pontoon upgrade", "use the address ubuntu@a"),
+            ("root@a", "NONE", "pontoon machine add root@a", "that your provider names"),
+            ("root@a", "-oProxyCommand=id", "pontoon machine add root@a", "that your provider names"),
+        ] {
+            let printed = format!("Please login as the user \"{user}\" rather than the user \"root\".\n\n");
+            let said = wrong_user(&address.parse().unwrap(), &printed, command.split(' ').map(Into::into).collect());
+            assert!(said.ends_with(end), "{said}");
+        }
     }
 
     #[test]
