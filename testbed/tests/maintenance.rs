@@ -15,7 +15,7 @@ cd "$(dirname "$0")"
 pontoon=$1
 for word; do host=$line; line=$word; done
 case $line in
-    cat*) [ -e "$host" ] && echo second || echo first ;;
+    *boot_id*) [ -e "$host" ] && echo second || echo first ;;
     *) "$pontoon" hosts -o json >"$host" ;;
 esac
 "#;

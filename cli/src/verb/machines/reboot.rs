@@ -68,7 +68,8 @@ pub async fn run(session: &Session, mut args: RebootArgs) -> anyhow::Result<()> 
             .await?;
         }
         let address = Destination::of(host.name.as_str(), &hosts)?;
-        let boot = args.ssh.run(&address, &format!("cat {BOOT_ID}")).await?;
+        // As root, so that sudo asks or refuses before anything is drained.
+        let boot = args.ssh.run_script(&address, &ssh::as_root(&format!("cat {BOOT_ID}"), &[])).await?;
         if here.as_deref().map(str::trim) == Some(&boot) {
             bail!(
                 "{} is this machine, so rebooting it would kill this command: run it elsewhere, or name the other hosts",
@@ -124,7 +125,7 @@ async fn reboot(session: &Session, machine: &Machine, args: &RebootArgs) -> anyh
     progress.now(&format!("restarting {host}"));
     let back = async {
         // An error may only mean that the machine went down before the command had ended.
-        let said = args.ssh.run(&machine.address, &ssh::as_root("systemctl reboot", &[])).await.err();
+        let said = args.ssh.run_script(&machine.address, &ssh::as_root("systemctl reboot", &[])).await.err();
         let until = Instant::now() + args.timeout;
         loop {
             let restarted =

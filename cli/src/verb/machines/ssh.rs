@@ -1,6 +1,9 @@
 //! Commands on the cluster's machines, over SSH.
 
+mod sudo;
+
 use std::fmt;
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::process::{Output, Stdio};
@@ -11,10 +14,12 @@ use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
 use pontoon_api::{Controller, Host};
 use pontoon_kit::shell;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Command;
 use tokio::time::timeout;
 
+pub use self::sudo::as_root;
+use self::sudo::{NOT_ROOT, NotRoot, Passwords};
 use crate::output;
 
 /// How long a short command may take.
@@ -25,8 +30,6 @@ pub const ADDRESS_LABEL: &str = "pontoon/ssh";
 const SSH_FAILED: i32 = 255;
 /// Exit code of the command that cloud-init forces on the keys of a disabled user, such as root at EC2.
 const USER_DISABLED: i32 = 142;
-/// Exit code of [`as_root`] if it cannot become root: `EX_NOPERM` of sysexits.h.
-const NOT_ROOT: i32 = 77;
 
 /// Whether this is the cluster of `pontoon dev`. Its machines have made-up names, and to SSH, `east` may be an unrelated server.
 pub fn is_dev_cluster(controllers: &[Controller]) -> bool {
@@ -113,6 +116,21 @@ pub enum Input<'a> {
     File(&'a Path),
     /// For secrets, which other users could read in a command line.
     Text(&'a str),
+    Both(&'a Input<'a>, &'a Input<'a>),
+}
+
+impl<'a> Input<'a> {
+    fn open(self) -> anyhow::Result<Box<dyn AsyncRead + Send + Unpin + 'a>> {
+        Ok(match self {
+            Self::None => Box::new(tokio::io::empty()),
+            Self::File(path) => {
+                let file = std::fs::File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
+                Box::new(tokio::fs::File::from_std(file))
+            }
+            Self::Text(text) => Box::new(text.as_bytes()),
+            Self::Both(first, second) => Box::new(first.open()?.chain(second.open()?)),
+        })
+    }
 }
 
 #[derive(Debug, Clone, Args)]
@@ -122,6 +140,8 @@ pub struct Ssh {
     command: String,
     #[arg(skip)]
     accepts_new_key: bool,
+    #[arg(skip)]
+    passwords: Passwords,
 }
 
 /// How `ssh` reaches a machine, by its configuration.
@@ -139,7 +159,7 @@ impl Ssh {
     }
 
     /// What a command prints that reads `input`.
-    pub async fn feed(
+    async fn feed(
         &self,
         machine: &Destination,
         line: &str,
@@ -148,6 +168,10 @@ impl Ssh {
     ) -> anyhow::Result<String> {
         let mut command = self.command()?;
         command.args(["-o", "BatchMode=yes", "-o", "ConnectTimeout=10"]);
+        if !matches!(input, Input::None) {
+            // A terminal would echo a secret.
+            command.args(["-o", "RequestTTY=no"]);
+        }
         if self.accepts_new_key {
             command.args(["-o", "StrictHostKeyChecking=accept-new"]);
         }
@@ -163,10 +187,7 @@ impl Ssh {
         let option = |name: &str| options.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         let is_direct = option("proxyjump").or(option("proxycommand")).is_none();
         Ok(Route {
-            ssh: Self {
-                command: self.command.clone(),
-                accepts_new_key: option("stricthostkeychecking") == Some("ask"),
-            },
+            ssh: Self { accepts_new_key: option("stricthostkeychecking") == Some("ask"), ..self.clone() },
             host: option("hostname").filter(|_| is_direct).map(str::to_owned),
         })
     }
@@ -197,6 +218,9 @@ impl Ssh {
         if output.status.code() == Some(USER_DISABLED) {
             bail!(wrong_user(machine, &String::from_utf8_lossy(&output.stdout), own_command()));
         }
+        if output.status.code() == Some(NOT_ROOT) {
+            bail!(NotRoot::new(machine, &said));
+        }
         let known = explain(machine, &ssh, output.status.code(), &said);
         Err(anyhow!(known.unwrap_or_else(|| format!("`{ssh}` failed with {}: {}", output.status, said.trim()))))
     }
@@ -209,35 +233,28 @@ pub async fn output_of(
     input: Input<'_>,
     patience: Duration,
 ) -> anyhow::Result<Output> {
-    let stdin = match input {
-        Input::File(path) => {
-            std::fs::File::open(path).with_context(|| format!("cannot read {}", path.display()))?.into()
-        }
-        Input::Text(_) => Stdio::piped(),
-        Input::None => Stdio::null(),
-    };
-    command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    let mut input = input.open()?;
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().with_context(|| format!("cannot start `{name}`"))?;
+    let mut stdin = child.stdin.take().context("the command has no standard input")?;
+    let feeding = async move {
+        // A command that has ended without reading reports why.
+        tokio::io::copy(&mut input, &mut stdin).await.err().filter(|error| error.kind() != ErrorKind::BrokenPipe)
+    };
     let ended = async {
-        if let (Input::Text(text), Some(mut stdin)) = (input, child.stdin.take()) {
-            // A command that has ended without reading reports why.
-            let _ = stdin.write_all(text.as_bytes()).await;
+        tokio::select! {
+            Some(error) = feeding => Err(error).with_context(|| format!("cannot send its input to `{name}`")),
+            output = child.wait_with_output() => output.with_context(|| format!("cannot read the output of `{name}`")),
         }
-        child.wait_with_output().await
     };
     let ended = timeout(patience, ended).await;
-    let ended = ended.map_err(|_| anyhow!("`{name}` has not answered within {} s", patience.as_secs()))?;
-    ended.with_context(|| format!("cannot read the output of `{name}`"))
+    ended.map_err(|_| anyhow!("`{name}` has not answered within {} s", patience.as_secs()))?
 }
 
 /// The common failures, with what to do about them.
 fn explain(machine: &Destination, ssh: &str, code: Option<i32>, said: &str) -> Option<String> {
     let host = &machine.host;
     match code? {
-        NOT_ROOT => Some(format!(
-            "{machine} cannot become root ({}): log in as root, or let this user run sudo without a password",
-            said.trim().lines().last().unwrap_or_default()
-        )),
         SSH_FAILED if said.contains("REMOTE HOST IDENTIFICATION HAS CHANGED") => Some(format!(
             "the SSH host key of {host} is not the one in known_hosts: the machine was reinstalled, or another one answers at \
              this address. `{ssh}` shows the new key; if it is right, remove the old one with `ssh-keygen -R`"
@@ -274,14 +291,6 @@ fn wrong_user(machine: &Destination, printed: &str, mut command: Vec<String>) ->
     };
     *word = right;
     format!("{machine} may not log in, and the machine names another user. Run:\n  {}", shell::line(&command))
-}
-
-/// A command that runs a shell script as root, with sudo if necessary.
-pub fn as_root(script: &str, arguments: &[&str]) -> String {
-    // `-n`: a question for a password could not be answered.
-    let root = format!(r#"[ "$(id -u)" != 0 ] || exec "$@"; sudo -n true || exit {NOT_ROOT}; exec sudo -n "$@""#);
-    let words = ["sh", "-c", &root, "pontoon", "sh", "-c", script, "pontoon"];
-    shell::line(&words.iter().chain(arguments).map(|word| (*word).to_owned()).collect::<Vec<_>>())
 }
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ use crate::{labels, output, wait};
 
 #[derive(Debug, Args)]
 pub struct AddArgs {
-    /// SSH address of root, or of a user who may run sudo without a password; names from ~/.ssh/config work too
+    /// SSH address of root, or of a user who may run sudo; names from ~/.ssh/config work too
     #[arg(value_name = "[USER@]HOST[:PORT]")]
     pub(super) address: Destination,
     #[command(flatten)]

@@ -35,8 +35,9 @@ impl Remote {
         timeout: Duration,
     ) -> anyhow::Result<Self> {
         let route = ssh.route(address).await?;
-        let line = ssh::as_root(INSPECT, &controllers.iter().map(String::as_str).collect::<Vec<_>>());
-        let facts = Facts::new(&address.to_string(), route.ssh.feed(address, &line, Input::None, timeout).await?);
+        let script = ssh::as_root(INSPECT, &controllers.iter().map(String::as_str).collect::<Vec<_>>());
+        let facts =
+            Facts::new(&address.to_string(), route.ssh.feed_script(address, &script, Input::None, timeout).await?);
         Ok(Self { route, address: address.clone(), facts, timeout })
     }
 
@@ -53,7 +54,7 @@ impl Remote {
     }
 
     async fn script(&self, script: &str, arguments: &[&str], input: Input<'_>) -> anyhow::Result<String> {
-        self.route.ssh.feed(&self.address, &ssh::as_root(script, arguments), input, self.timeout).await
+        self.route.ssh.feed_script(&self.address, &ssh::as_root(script, arguments), input, self.timeout).await
     }
 
     /// Runs a step of `machine.sh`, and returns what it prints.

@@ -52,8 +52,9 @@ pub(super) async fn run(session: &Session, args: SupportBundleArgs) -> anyhow::R
     if machines.is_empty() && is_up {
         machines = all_machines(client).await.context("cannot list the machines; name them with --machine")?;
     }
-    let line = ssh::as_root(SCRIPT, &[]);
-    for (machine, said) in machines.iter().zip(join_all(machines.iter().map(|one| args.ssh.run(one, &line))).await) {
+    let script = ssh::as_root(SCRIPT, &[]);
+    let answers = join_all(machines.iter().map(|one| args.ssh.run_script(one, &script))).await;
+    for (machine, said) in machines.iter().zip(answers) {
         parts.push((format!("machine {machine}"), said.map_err(|error| format!("{error:#}"))));
     }
     if let ([(_, Err(why)), ..], true) = (&parts[..], parts.iter().all(|(_, text)| text.is_err())) {

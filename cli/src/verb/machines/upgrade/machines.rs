@@ -147,7 +147,7 @@ async fn reach(
     (role, name): &NamedRole,
 ) -> anyhow::Result<(Way, Installation)> {
     let address = Destination::of(name, hosts)?;
-    let no_ssh = match ssh.run(&address, &ssh::as_root(SCRIPT, &["about", role.as_str()])).await {
+    let no_ssh = match ssh.run_script(&address, &ssh::as_root(SCRIPT, &["about", role.as_str()])).await {
         Ok(said) => {
             let unexpected = || format!("{name} sent an unexpected description of itself: {said}");
             return Ok((Way::Ssh(address), Installation::parse(&said).with_context(unexpected)?));
@@ -205,15 +205,15 @@ async fn over_ssh(
     match release {
         Some(release) => {
             let install = ssh::as_root(SCRIPT, &["install", release.kind.word(), program]);
-            args.ssh.feed(address, &install, Input::File(&release.path), args.timeout).await?;
+            args.ssh.feed_script(address, &install, Input::File(&release.path), args.timeout).await?;
         }
-        None => drop(args.ssh.run(address, &swap).await?),
+        None => drop(args.ssh.run_script(address, &swap).await?),
     }
     let Err(why) = restart(client, args, before, machine, address).await else {
         return args.ssh.run(address, &format!("{program} --version")).await;
     };
     let again = async {
-        args.ssh.run(address, &swap).await?;
+        args.ssh.run_script(address, &swap).await?;
         restart(client, args, before, machine, address).await
     };
     match again.await {
@@ -236,7 +236,12 @@ async fn restart(
 ) -> anyhow::Result<()> {
     let (name, until) = (&machine.name, Instant::now() + args.timeout);
     args.ssh
-        .feed(address, &ssh::as_root(SCRIPT, &["restart", &machine.installed.program]), Input::None, args.timeout)
+        .feed_script(
+            address,
+            &ssh::as_root(SCRIPT, &["restart", &machine.installed.program]),
+            Input::None,
+            args.timeout,
+        )
         .await?;
     loop {
         let missing = match client.send(call::check_upgrade()).await {
