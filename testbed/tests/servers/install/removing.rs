@@ -43,6 +43,9 @@ impl Journey<'_> {
         servers.switch_to_ipv6(Laptop)?;
         let (b, d) = (servers.switch_to_ipv6(B)?, servers.switch_to_ipv6(D)?);
         let create = format!("pontoon machine add 'root@[{d}]' --site north --new-cluster --context six");
+        laptop.refuses(&create, "has no IPv4 route")?;
+        // Nothing answers there, but the lab's builds need no other server.
+        [B, D].iter().try_for_each(|site| servers.on(*site).ok("ip route add default dev eth0"))?;
         laptop.says(create, &["APP.fd81-4-0-0-0-0-0-10.sslip.io"])?;
         laptop.ok(format!("pontoon machine add 'op@[{b}]:2222' --site east"))?;
         laptop.says("pontoon domain base apps.test", &[&format!("AAAA   {b}")])?;

@@ -25,6 +25,8 @@ case $(timeout 10 docker info --format '{{.DockerRootDir}} {{.SecurityOptions}}'
     /var/snap/*) echo "has snap-docker" ;;
     *name=selinux*) [ "$(cat /sys/fs/selinux/enforce)" != 1 ] || echo "has selinux-docker" ;;
 esac
+# These only look up routes. A machine that has neither may be meant to use mirrors in its own network.
+if ip route get 2001:db8::1 >/dev/null 2>&1 && ! ip route get 192.0.2.1 >/dev/null 2>&1; then echo "has only-ipv6"; fi
 # What the agent accepts in iptables' own table, any other table can still drop.
 nft list ruleset 2>/dev/null | awk '
     $1 == "table" { table = $2 " " $3 }

@@ -49,6 +49,8 @@ pub(super) enum Flag {
     Learner,
     /// It reaches none of the controllers.
     NoRoute,
+    /// It has a route to the internet for IPv6, and none for IPv4.
+    OnlyIpv6,
 }
 
 /// The output of `inspect.sh`. Other lines, as from a shell's profile, are ignored.
@@ -85,6 +87,7 @@ impl Facts {
             Flag::Rescue => "rescue",
             Flag::Learner => "learner",
             Flag::NoRoute => "no-route",
+            Flag::OnlyIpv6 => "only-ipv6",
         };
         self.all("has").any(|found| found == word)
     }
@@ -246,6 +249,11 @@ impl Facts {
             "the Docker of {label} enforces SELinux labels, so apps could not read their files: start it without --selinux-enabled, \
              or install the packages of docker.com"
         );
+        ensure!(
+            !self.has(Flag::OnlyIpv6),
+            "{label} has no IPv4 route to the internet, and containers have no IPv6, so builds and apps would reach no \
+             other server: give it IPv4, which may be behind NAT, or leave the agent out with --roles"
+        );
         Ok(())
     }
 
@@ -335,6 +343,7 @@ mod tests {
             ("has apt", "", "has no Docker"),
             ("has apt", "has docker\nhas snap-docker", "is a snap"),
             ("has apt", "has docker\nhas selinux-docker", "enforces SELinux labels"),
+            ("Welcome!", "has only-ipv6", "has no IPv4 route"),
             ("9000000", "900000", "only 878 MiB"),
             ("Attic.example.org", "my_pi", "choose one with --name"),
             ("0016", "01BB\nlistener 4430 other\nlistener 443 nginx", "port 443 of root@pi is in use by nginx"),
