@@ -74,7 +74,9 @@ fn fill_target(servers: &Servers) -> Result<()> {
     disk.fill()?;
     laptop.refuses("pontoon backup create", "check the free space there")?;
     disk.make_room()?;
-    laptop.ok("pontoon backup create; pontoon backup check")
+    laptop.ok("pontoon backup create; pontoon backup check")?;
+    // The first one has learned the host key.
+    laptop.prints("journalctl --unit ssh | grep -c 'Accepted publickey for op'", "2")
 }
 
 fn move_server(servers: &Servers) -> Result<()> {

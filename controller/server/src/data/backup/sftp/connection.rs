@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use object_store::Result;
 use russh_sftp::client::RawSftpSession;
+use russh_sftp::client::error::Error as SftpError;
 use tempfile::NamedTempFile;
 use tokio::io::AsyncReadExt;
 use tokio::process::{Child, Command};
@@ -36,6 +37,7 @@ const OPTIONS: [&str; 9] = [
     "LogLevel=ERROR",
 ];
 
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Server {
     pub(super) user: String,
     pub(super) host: String,
@@ -77,10 +79,6 @@ impl Connection {
             _ = ssh.wait() => None,
         };
         let Some(version) = version else { return Err(failure(server, ssh).await) };
-        // It may be a disk that is not mounted, so it is never created.
-        session.stat(&server.folder).await.map_err(|error| {
-            refused(format!("the folder {} cannot be opened ({error}); create it on the server", server.folder))
-        })?;
         let line = std::fs::read_to_string(&known).map_err(unavailable)?;
         Ok(Self {
             session,
@@ -89,6 +87,32 @@ impl Connection {
             can_replace: version.extensions.contains_key(Self::REPLACE),
             ssh: Mutex::new(ssh),
         })
+    }
+
+    /// It may be on a disk that is not mounted, so it is never created, and must not pass for an empty one.
+    pub(super) async fn check_folder(&self, folder: &str) -> Result<()> {
+        let why = match self.session.stat(folder).await {
+            Ok(_) => return Ok(()),
+            Err(SftpError::Status(status)) => status.error_message,
+            Err(error) => return Err(unavailable(format!("the connection has broken: {error}"))),
+        };
+        let top = self.top_folders().await.map(|names| format!(". Over SFTP, its top folders are {names}"));
+        let advice = format!("create it on the server, or correct its path{}", top.unwrap_or_default());
+        Err(refused(format!("the folder {folder} cannot be opened ({why}); {advice}")))
+    }
+
+    /// A NAS shows its shares there, and not the paths that its shell has.
+    async fn top_folders(&self) -> Option<String> {
+        const MOST: usize = 25;
+        let handle = self.session.opendir("/").await.ok()?.handle;
+        let listed = self.session.readdir(&handle).await;
+        self.session.close(handle).await.ok()?;
+        let folders = listed.ok()?.files.into_iter().filter(|one| one.attrs.is_dir() && !one.filename.starts_with('.'));
+        let mut names =
+            Vec::from_iter(folders.map(|one| format!("/{:.40}", one.filename.replace(char::is_control, " "))));
+        names.sort();
+        let more = if names.len() > MOST { " and others" } else { "" };
+        names.chunks(MOST).next().map(|first| first.join(", ") + more)
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -143,7 +167,7 @@ async fn failure(server: &Server, mut ssh: Child) -> object_store::Error {
 
 #[cfg(test)]
 impl super::Sftp {
-    /// Talks to OpenSSH's server directly, without SSH.
+    /// Talks to OpenSSH's server directly, without SSH. Its key is empty, so a login would fail.
     pub(in crate::data::backup) async fn local(folder: &std::path::Path) -> Self {
         let mut command = Command::new("/usr/lib/openssh/sftp-server");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
@@ -154,7 +178,7 @@ impl super::Sftp {
             Connection { session, host_key: String::new(), can_sync: true, can_replace: true, ssh: Mutex::new(server) };
         let access = super::Access { secret_key: Some(String::new()), ..Default::default() };
         let sftp = Self::open(&format!("sftp://me@localhost{}", folder.display()), &access).unwrap();
-        *sftp.connection.lock().await = Some(connection.into());
+        super::shared::login_of(&sftp.server).lock().await.keep(connection);
         sftp
     }
 }

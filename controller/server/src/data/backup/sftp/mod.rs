@@ -2,6 +2,7 @@
 
 mod connection;
 mod files;
+mod shared;
 mod store;
 
 use std::fmt;
@@ -16,7 +17,7 @@ use connection::{Connection, Server};
 
 pub(super) const SCHEME: &str = "sftp://";
 
-/// Clones share one connection, which begins with the first request and ends with the last clone.
+/// Takes the [`shared`] connection to its server with the first request.
 #[derive(Clone)]
 pub(super) struct Sftp {
     server: Arc<Server>,
@@ -70,7 +71,14 @@ impl Sftp {
         if let Some(open) = known.as_ref().filter(|connection| connection.is_open()) {
             return Ok(Arc::clone(open));
         }
-        Ok(Arc::clone(known.insert(Arc::new(Connection::open(&self.server).await?))))
+        let mut connection = shared::connection(&self.server, None).await?;
+        let mut checked = connection.check_folder(&self.server.folder).await;
+        // It may have broken while nobody used it.
+        if matches!(checked, Err(object_store::Error::Generic { .. })) {
+            connection = shared::connection(&self.server, Some(&connection)).await?;
+            checked = connection.check_folder(&self.server.folder).await;
+        }
+        checked.map(|()| Arc::clone(known.insert(connection)))
     }
 
     /// The server's name for a file.
