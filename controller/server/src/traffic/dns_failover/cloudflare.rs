@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, RequestBuilder, Url};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::causes::with_causes;
@@ -18,6 +18,37 @@ const TTL: u32 = 60;
 /// Of the records of one name.
 const MAX_PAGES: u64 = 10;
 
+/// One transaction, whose changes reach the name servers one by one.
+#[derive(Default, PartialEq, Serialize)]
+struct Batch {
+    deletes: Vec<Value>,
+    patches: Vec<Value>,
+    posts: Vec<Value>,
+}
+
+impl Batch {
+    /// Changes records in place where it can. A resolver that asks between a deletion and an addition would cache that
+    /// the name has no address.
+    fn between(name: &str, records: &[(IpAddr, Value)], wanted: &BTreeSet<IpAddr>) -> Self {
+        let is_proxied = records.iter().any(|(_, record)| record["proxied"] == true);
+        let mut outdated = Vec::from_iter(records.iter().filter(|(ip, _)| !wanted.contains(ip)));
+        let mut batch = Self::default();
+        for ip in wanted.iter().filter(|ip| records.iter().all(|(known, _)| known != *ip)) {
+            let (kind, ttl) = (if ip.is_ipv4() { "A" } else { "AAAA" }, if is_proxied { 1 } else { TTL });
+            let mut record = json!({ "type": kind, "name": name, "content": ip, "ttl": ttl, "proxied": is_proxied });
+            match outdated.iter().position(|(_, former)| former["type"] == kind) {
+                Some(at) => {
+                    record["id"] = outdated.remove(at).1["id"].clone();
+                    batch.patches.push(record);
+                }
+                None => batch.posts.push(record),
+            }
+        }
+        batch.deletes.extend(outdated.iter().map(|(_, record)| json!({ "id": record["id"] })));
+        batch
+    }
+}
+
 pub(super) struct Cloudflare {
     client: Client,
     url: String,
@@ -29,24 +60,15 @@ impl Cloudflare {
         Ok(Self { client: web::client(TIMEOUT, TIMEOUT)?, url: url.to_owned(), token })
     }
 
-    /// In one transaction, so that the name always has an address. Returns those that it no longer has.
+    /// Returns the addresses that the name no longer has.
     pub(super) async fn set(&self, name: &str, addresses: &BTreeSet<IpAddr>) -> Result<Vec<IpAddr>, String> {
         let path = format!("zones/{}/dns_records", self.zone_of(name).await?);
         let records = self.addresses_of(&path, name).await?;
-        let is_proxied = records.iter().any(|(_, record)| record["proxied"] == true);
-        let outdated = Vec::from_iter(records.iter().filter(|(ip, _)| !addresses.contains(ip)));
-        let missing = addresses.iter().filter(|ip| records.iter().all(|(known, _)| known != *ip)).map(|ip| {
-            let (kind, ttl) = (if ip.is_ipv4() { "A" } else { "AAAA" }, if is_proxied { 1 } else { TTL });
-            json!({ "type": kind, "name": name, "content": ip.to_string(), "ttl": ttl, "proxied": is_proxied })
-        });
-        let (deletes, posts) =
-            (Vec::from_iter(outdated.iter().map(|(_, one)| json!({ "id": one["id"] }))), Vec::from_iter(missing));
-        if !deletes.is_empty() || !posts.is_empty() {
-            let request =
-                self.client.post(format!("{}/{path}/batch", self.url)).header(CONTENT_TYPE, "application/json");
-            self.send(request.body(json!({ "deletes": deletes, "posts": posts }).to_string())).await?;
+        let batch = Batch::between(name, &records, addresses);
+        if batch != Batch::default() {
+            self.send(self.client.post(format!("{}/{path}/batch", self.url)).json(&batch)).await?;
         }
-        Ok(outdated.iter().map(|(ip, _)| *ip).collect())
+        Ok(records.iter().map(|(ip, _)| *ip).filter(|ip| !addresses.contains(ip)).collect())
     }
 
     /// The id of the nearest zone.

@@ -19,6 +19,8 @@ type Refusal = (u16, &'static str);
 pub(super) struct Zone {
     pub(super) records: Vec<Value>,
     pub(super) is_rate_limited: bool,
+    /// Whether a batch has left the zone without any record for a moment.
+    pub(super) was_empty: bool,
     made: u32,
 }
 
@@ -85,12 +87,19 @@ impl Zone {
     /// All or nothing, and deletions first.
     fn batch(&mut self, changes: &Value) -> Result<(), Refusal> {
         let mut next = Self { records: self.records.clone(), ..*self };
-        for gone in changes["deletes"].as_array().unwrap() {
-            let position = next.records.iter().position(|record| record["id"] == gone["id"]);
-            next.records.remove(position.ok_or((404, "Record does not exist."))?);
+        changes["deletes"].as_array().unwrap().iter().try_for_each(|gone| next.remove(gone))?;
+        next.was_empty |= next.records.is_empty();
+        for changed in changes["patches"].as_array().into_iter().flatten() {
+            next.remove(changed).and_then(|()| next.add(changed.clone()))?;
         }
         changes["posts"].as_array().unwrap().iter().try_for_each(|record| next.add(record.clone()))?;
         *self = next;
+        Ok(())
+    }
+
+    fn remove(&mut self, gone: &Value) -> Result<(), Refusal> {
+        let position = self.records.iter().position(|record| record["id"] == gone["id"]);
+        self.records.remove(position.ok_or((404, "Record does not exist."))?);
         Ok(())
     }
 

@@ -256,3 +256,12 @@ async fn the_records_at_cloudflare_follow_the_balancers_also_after_a_rate_limit(
     scene.until(&[], None).await;
     assert_eq!(zone.lock().unwrap().listed(), "A 203.0.113.2");
 }
+
+#[tokio::test]
+async fn a_name_at_cloudflare_keeps_an_address_while_all_of_them_change() {
+    let (url, zone) = fake_cloudflare::start(&["A example.org 192.0.2.8", "A example.org 192.0.2.9"]).await;
+    let cloudflare = Cloudflare::new(&url, fake_cloudflare::TOKEN.into()).unwrap();
+    cloudflare.set("example.org", &[parsed("203.0.113.1")].into()).await.unwrap();
+    let zone = zone.lock().unwrap();
+    assert_eq!((zone.listed().as_str(), zone.was_empty), ("A 203.0.113.1", false));
+}
