@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 /// What the script needs to know.
+#[cfg_attr(test, derive(Default))]
 pub(crate) struct Setup<'s> {
     /// Where controllers accept agents.
     pub(crate) controllers: &'s [SocketAddr],
@@ -69,6 +70,8 @@ Restart=always
 RestartSec=1
 OOMScoreAdjust=-900
 KillMode=process
+Environment=PONTOON_KEEP_CONNECTIONS=1
+Environment=MIMALLOC_PURGE_DELAY=10
 LimitNOFILE=65536
 
 [Install]
@@ -78,4 +81,19 @@ systemctl daemon-reload
 systemctl enable --now pontoon-agent
 "#
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PACKAGED: &str = include_str!("../../../../../ansible/roles/pontoon/templates/pontoon-agent.service.j2");
+
+    #[test]
+    fn the_agent_gets_the_environment_of_the_packaged_unit() {
+        let script = script(&Setup::default());
+        let variables =
+            |unit: &str| Vec::from_iter(unit.lines().filter(|line| line.starts_with("Environment="))).join(" ");
+        assert_eq!(variables(&script), variables(PACKAGED));
+    }
 }
