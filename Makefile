@@ -1,7 +1,7 @@
 .DEFAULT_GOAL := help
 .PHONY: help demo program test-binaries test-images test next-level agent-tests released test-slow
 .PHONY: test-arm64 test-compose test-apps scenarios torture verify nightly sim model fuzz setup images build dist
-.PHONY: package release client-macos publish ci advisories check lint rustdoc book fix bench soak
+.PHONY: package verified release client-macos publish ci advisories check lint rustdoc book fix bench soak
 
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
@@ -142,8 +142,11 @@ package: ## Debian packages and archives for amd64 and arm64, into target/packag
 	@hack/setup.sh
 	packaging/build.sh
 
-release: ## a signed release, into target/publish: PONTOON_RELEASE_URL=… MINISIGN_KEY=FILE APT_KEY=FILE; PLATFORMS=amd64 builds less
+verified:
 	hack/verify.py passed
+
+release: verified
+release: ## a signed release, into target/publish: PONTOON_RELEASE_URL=… MINISIGN_KEY=FILE APT_KEY=FILE; PLATFORMS=amd64 builds less
 	packaging/release.sh $(target)/publish $(PLATFORMS)
 
 client-macos: ## on a Mac: the client for a release, into target/client: PONTOON_RELEASE_URL=… PONTOON_RELEASE_KEY=…

@@ -24,6 +24,7 @@ done <<<"$files"
 status=0
 shellcheck --external-sources "${shell[@]}" || status=1
 "$ruff" check --quiet --no-cache "${python[@]}" || status=1
+hack/check-workflows.py .github/workflows/*.yml || status=1
 if command -v actionlint >/dev/null; then
     actionlint .github/workflows/*.yml || status=1
 else
