@@ -81,7 +81,7 @@ impl Failure {
         let own = match self {
             Self::Unproven { .. } => wait_after(failures),
             Self::Refused(problem) if is(problem, "rateLimited") => retry_after.unwrap_or(RATE_LIMITED_WAIT),
-            Self::Refused(_) => wait_after(failures),
+            Self::Refused(_) if !self.is_temporary() => wait_after(failures),
             _ => FIRST_WAIT.saturating_mul(2u32.saturating_pow(failures.saturating_sub(1))).min(MAX_WAIT),
         };
         own.max(retry_after.unwrap_or_default())
@@ -323,6 +323,8 @@ mod tests {
         let unproven = Failure::Unproven { tried, no_record: None };
         assert_eq!((unproven.wait(3, None), unproven.pause(None)), (wait_after(3), None));
         assert_eq!(unproven.wait(1, retry_after), hours);
+        let waits = ["badNonce", "serverInternal", "caa"].map(|kind| Failure::Refused(problem(kind, "")).wait(1, None));
+        assert_eq!(waits, [FIRST_WAIT, FIRST_WAIT, wait_after(1)]);
         assert_eq!(Failure::NoBalancer.wait(1, None), FIRST_WAIT);
         assert_eq!(Failure::Slow.wait(u32::MAX, None), MAX_WAIT);
     }
