@@ -11,4 +11,4 @@ openssl req -x509 -newkey rsa:2048 -noenc -subj /CN=pebble -keyout key.pem -out 
 echo '{"pebble": {"listenAddress": ":14000", "managementListenAddress": ":15000", "certificate": "/srv/cert.pem",
     "privateKey": "/srv/key.pem", "httpPort": 80, "tlsPort": 443}}' >pebble.json
 systemd-run pebble-challtestsrv -defaultIPv4 "$2" -defaultIPv6 '' -http01 '' -https01 '' -tlsalpn01 ''
-systemd-run -E PEBBLE_VA_NOSLEEP=1 pebble -config /srv/pebble.json -dnsserver 127.0.0.1:8053
+systemd-run --unit pebble -E PEBBLE_VA_NOSLEEP=1 pebble -config /srv/pebble.json -dnsserver 127.0.0.1:8053

@@ -21,7 +21,9 @@ fn the_tutorial_leads_from_one_server_to_a_drill_of_three_sites() -> Result<()> 
 
         point_names_to(servers, A)?;
         follow("One server")?;
-        let printed = follow("An app with a database and HTTPS")?;
+        let state = "journalctl --unit pebble --lines 30; pontoon ps --app visits; pontoon acme show";
+        let printed = follow("An app with a database and HTTPS")
+            .with_context(|| laptop.output(state).unwrap_or_else(|error| format!("{error:#}")))?;
         let mut visits = printed.lines().filter_map(|line| line.strip_prefix("visit "));
         ensure!(visits.any(|count| count.parse::<u32>().is_ok()), "the app has not answered: {printed}");
         point_names_to(servers, B)?;
