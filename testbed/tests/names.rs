@@ -75,6 +75,9 @@ fn until_answered(internet: &Internet, wanted: &[Ipv4Addr]) -> Result<()> {
 #[test]
 fn visitors_find_the_app_after_a_site_is_lost_with_and_without_a_quorum() -> Result<()> {
     with_internet(|lab, internet| {
+        let apex = lab.json(&["domain", "create", "shop.co.example", "--app", "echo"])?;
+        ensure!(apex["records"][0]["type"] == "A", "an apex cannot be an alias: {apex}");
+        lab.ok(&["domain", "remove", "shop.co.example", "--app", "echo"])?;
         let added = lab.json(&["domain", "create", ALIAS, "--app", "echo"])?;
         ensure!(added["records"][0]["type"] == "CNAME" && added["records"][0]["value"] == APP, "{added}");
         internet.add_record(ALIAS, "CNAME", APP)?;

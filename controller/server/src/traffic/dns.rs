@@ -37,8 +37,7 @@ pub(crate) async fn check(
         Err(_) => Err(io::Error::other("the name server did not answer")),
     };
     let app = state.edge().domains().find(|row| row.domain.host() == domain.host()).map(|row| &row.app);
-    let dialable = records::dialable(&api).await;
-    let records = records::of_host(&state, &dialable, domain.host(), app.filter(|app| caller.can_read(app)));
+    let records = records::of_domain(&api, &state, domain.host(), app.filter(|app| caller.can_read(app))).await;
     Ok(Json(judge(domain.host(), found, balancers(&state), &records)))
 }
 

@@ -68,9 +68,7 @@ pub(crate) async fn add_domain(
         ));
     }
     let already = api.cluster.feed.look(|state| state.edge().domain(&domain).is_some_and(|row| row.app == app));
-    let dialable = super::records::dialable(&api).await;
-    let records =
-        Some(api.cluster.feed.look(|state| super::records::of_host(state, &dialable, domain.host(), Some(&app))));
+    let records = Some(super::records::of_domain(&api, &state, domain.host(), Some(&app)).await);
     let Applied { index, body: changed } = api.cluster.change(key, command::AddDomain { app, domain, near }).await?;
     Ok(Applied { index, body: DomainAdded { changed, already, records } })
 }

@@ -61,6 +61,14 @@ pub(super) fn addresses(state: &State, dialable: &Dialable) -> BTreeSet<IpAddr> 
     all.into_values().filter(|balancer| balancer.is_name_server).flat_map(|balancer| balancer.addresses).collect()
 }
 
+/// As [`of_host`], but asks the DNS before it recommends an alias.
+pub(super) async fn of_domain(api: &Api, state: &State, host: &str, app: Option<&AppName>) -> Vec<DnsRecord> {
+    let dialable = dialable(api).await;
+    let records = of_host(state, &dialable, host, app);
+    let is_alias = records.iter().any(|record| record.kind == RecordKind::Cname);
+    if is_alias && super::zone::is_apex(host).await { of_host(state, &dialable, host, None) } else { records }
+}
+
 /// The records that lead `host` to the cluster; none if the balancers answer for it themselves.
 pub(super) fn of_host(state: &State, dialable: &Dialable, host: &str, app: Option<&AppName>) -> Vec<DnsRecord> {
     // The name at the top of a zone cannot be an alias.

@@ -12,6 +12,9 @@ ns.example.org. 86400 A $prefix.1"
 printf '%s\n' ". 86400 NS root.invalid." "root.invalid. 86400 A $prefix.1" >hints
 printf '%s\n' ". 86400 SOA root.invalid. root.invalid. 1 14400 3600 1209600 1" "$(cat hints)" "$servers" >root
 printf '%s\n' "example.org. 86400 SOA ns.example.org. ns.example.org. 1 14400 3600 1209600 1" "$servers" "\$INCLUDE /dns/records" >example
+# A domain with two dots, like example.co.uk.
+printf '%s\n' "@ 86400 SOA ns.example.org. ns.example.org. 1 14400 3600 1209600 1" "@ 86400 NS ns.example.org." >shop
+echo "shop.co.example. 86400 NS ns.example.org." >>root
 cat >nsd.conf <<END
 server:
     ip-address: $prefix.1
@@ -28,6 +31,9 @@ zone:
 zone:
     name: example.org
     zonefile: example
+zone:
+    name: shop.co.example
+    zonefile: shop
 END
 cat >unbound.conf <<END
 server:

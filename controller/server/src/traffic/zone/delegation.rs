@@ -145,6 +145,13 @@ async fn parent_servers(zone: &Name) -> io::Result<Vec<Name>> {
     ))
 }
 
+/// Whether the resolvers know name servers of exactly this name, as they do for `example.co.uk`.
+pub(in crate::traffic) async fn is_apex(host: &str) -> bool {
+    const PATIENCE: Duration = Duration::from_secs(3);
+    let Ok(name) = Name::from_ascii(format!("{host}.")) else { return false };
+    matches!(timeout(PATIENCE, resolve(&name)).await, Ok(Ok(response)) if !name_servers_in(&response, &name).is_empty())
+}
+
 async fn resolve(name: &Name) -> io::Result<Message> {
     for resolver in resolvers() {
         if let Ok(response) = ask(resolver, name, RecordType::NS, Way::Recursive).await

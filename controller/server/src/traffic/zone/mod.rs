@@ -15,6 +15,7 @@ use pontoon_kit::next_tick;
 use pontoon_model::Zone;
 use tokio::time::Instant;
 
+pub(super) use self::delegation::is_apex;
 use super::records;
 use crate::leader::{LeaderTask, Term};
 use crate::machines::balancers;
