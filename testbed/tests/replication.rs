@@ -305,17 +305,46 @@ fn the_service_survives_its_users_and_says_what_they_did() -> Result<()> {
     })
 }
 
+fn until_other_primary(database: &Database, old: Site) -> Result<Site> {
+    until("a failover", PATIENCE, || {
+        let replication = database.replication()?;
+        ensure!(replication.serving && replication.primary()? != old, "{replication:?}");
+        replication.primary()
+    })
+}
+
+/// A folder is in the way of the record's second file, so the server crashes there, as it does on a full disk.
+#[test]
+fn a_former_primary_follows_although_its_wal_ends_within_a_record() -> Result<()> {
+    let script = r#"sql() { /usr/lib/postgresql/17/bin/psql -XqAt -h /tmp -U postgres -c "$1"; }
+        sql "SELECT pg_switch_wal()"
+        sql "CREATE TABLE replicated_this_far ()"
+        next=/data/postgres/pg_wal/$(sql "SELECT pg_walfile_name(pg_current_wal_lsn() + 16777216)")
+        rm -f $next; mkdir $next
+        sql "SELECT pg_logical_emit_message(true, chr(97), repeat(chr(97), 17000000))" && exit 1
+        rmdir $next"#;
+    replicated(|database| {
+        let (lab, before) = (&database.lab, database.until_healthy()?);
+        let old = before.primary()?;
+        // The standbys go on streaming, and nothing restarts the server.
+        lab.stop_role_gently(old, Role::Agent)?;
+        lab.machines.on(old, &format!("docker exec $(docker ps --quiet --filter name=db.server) sh -ec '{script}'"))?;
+        until_other_primary(database, old)?;
+        lab.start_role(old, Role::Agent)?;
+        let after = database.until_healthy()?;
+        let is_same = after.members.iter().map(|one| one.id).eq(before.members.iter().map(|one| one.id));
+        ensure!(is_same, "a member was copied again: {after:?}");
+        database.check()
+    })
+}
+
 /// Cuts the primary off, does something on the site of the next one, and waits until the former is a member again.
 fn rejoin_within(limit: Duration, meanwhile: impl FnOnce(&Lab, Site) -> Result<()>) -> Result<()> {
     replicated(|database| {
         let (lab, old) = (&database.lab, database.until_healthy()?.primary()?);
         lab.move_leader(old.others()[0])?;
         lab.cut_off(old)?;
-        let new = until("a failover", PATIENCE, || {
-            let replication = database.replication()?;
-            ensure!(replication.serving && replication.primary()? != old, "{replication:?}");
-            replication.primary()
-        })?;
+        let new = until_other_primary(database, old)?;
         meanwhile(lab, new)?;
         lab.heal()?;
         until("the former primary to rejoin", limit, || {

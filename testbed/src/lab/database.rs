@@ -34,6 +34,7 @@ pub struct Replication {
 
 #[derive(Debug, Clone, Deserialize)]
 pub struct Member {
+    pub id: pontoon_model::MemberId,
     pub host: Site,
     pub role: MemberRole,
     pub state: String,

@@ -199,14 +199,26 @@ copy() { # PRIMARY SLOT
     sync /data
 }
 
+wal_file() { # TIMELINE SEGMENT
+    printf '%s/pg_wal/%08X%08X%08X' $PGDATA "$1" $(($2 >> 8)) $(($2 & 255))
+}
+
+# Clears the length of the record after the last whole one. If its beginning fills the file, PostgreSQL asks each later
+# primary for the rest, and pg_rewind finds nothing to undo.
+drop_unfinished_record() { # TIMELINE END
+    local file
+    file=$(wal_file "$1" $(($2 / segment_bytes)))
+    [ -e "$file" ] || return 0
+    dd if=/dev/zero of="$file" bs=1 count=4 seek=$(($2 % segment_bytes)) conv=notrunc,fsync status=none
+}
+
 # Keeps the WAL that a rewind is about to remove, for pg_waldump: at most 16 files, and only those of the last rewind.
 set_aside() { # TIMELINE FROM TO
-    local segment file first=$(($2 / segment_bytes))
+    local segment first=$(($2 / segment_bytes))
     rm -rf /data/diverged
     mkdir /data/diverged || return 0
     for ((segment = first; segment <= $3 / segment_bytes && segment < first + 16; segment++)); do
-        printf -v file '%08X%08X%08X' "$1" $((segment >> 8)) $((segment & 255))
-        cp "$PGDATA/pg_wal/$file" /data/diverged/ || true
+        cp "$(wal_file "$1" $segment)" /data/diverged/ || true
     done
 }
 

@@ -324,7 +324,9 @@ impl Server {
         self.checkpoint().await?;
         self.stop(Shutdown::Fast).await?;
         let from = orders.term.fork.map_or(end.lsn, |fork| fork.lsn.min(end.lsn));
-        self.call(&["set_aside", &end.timeline.to_string(), &from.to_string(), &end.lsn.to_string()]).await?;
+        let (timeline, end) = (end.timeline.to_string(), end.lsn.to_string());
+        self.call(&["set_aside", &timeline, &from.to_string(), &end]).await?;
+        self.call(&["drop_unfinished_record", &timeline, &end]).await?;
         let failure = self.call_within(&["rewind", &primary(orders)], COPY_TIMEOUT).await?;
         match failure.is_empty() {
             true => Ok(Rewound::Done),

@@ -32,6 +32,7 @@ const STATUS: &str = "SELECT pg_is_in_recovery() AS in_recovery, current_setting
     EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND wait_event = 'RecoveryRetrieveRetryInterval') AS is_waiting, \
     CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END AS is_paused, \
     (SELECT row_to_json(receiver) FROM (SELECT pid, status = 'streaming' AS is_streaming, received_tli AS timeline, \
+        coalesce(receive_start_lsn - '0/0', 0) AS start, \
         coalesce(latest_end_lsn - '0/0', 0) AS primary_end FROM pg_stat_wal_receiver) receiver) AS receiver, \
     to_regclass('public.pontoon_settings') IS NOT NULL AS has_settings";
 /// Queries could hold up replay.
@@ -59,6 +60,8 @@ struct Receiver {
     pid: u32,
     is_streaming: bool,
     timeline: u32,
+    /// From where it has asked for WAL.
+    start: u64,
     primary_end: u64,
 }
 
@@ -306,6 +309,8 @@ impl Step<'_> {
         let before = std::mem::replace(&mut following.receiver, standby.receiver.as_ref().map(|receiver| receiver.pid));
         let receiver =
             standby.receiver.as_ref().filter(|receiver| receiver.is_streaming && before == Some(receiver.pid));
+        // And while it waits for the rest of a record that a former primary has begun, and this one will never write.
+        let receiver = receiver.filter(|receiver| receiver.start <= standby.replayed);
         let is_new = following.progress.0 != 0 && standby.replayed > following.progress.0;
         let term = self.orders.term;
         let is_current = |receiver: &&Receiver| {
@@ -360,7 +365,8 @@ impl Step<'_> {
         if settings.is_empty() { Ok(()) } else { self.server.write_settings(&settings).await }
     }
 
-    /// The primary may have removed WAL that it needs, or it may be on a timeline whose promotion was interrupted.
+    /// The primary may have removed WAL that it needs. Or its own WAL may end within a record, or be on a timeline
+    /// whose promotion was interrupted.
     async fn check_stuck(&mut self, mut following: Following) -> io::Result<(Role, Duration)> {
         let answers = self.is_expected().await?;
         match following.has_been_stuck(answers) {
