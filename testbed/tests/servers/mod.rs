@@ -4,6 +4,7 @@ mod install;
 mod nightly;
 mod package;
 mod pool;
+mod providers;
 mod rescue;
 mod signatures;
 mod tutorial;

@@ -27,6 +27,8 @@ pub enum Docker {
     Installed,
     /// apt can install it.
     Missing,
+    /// The same on Debian 13. All other servers have Debian 12.
+    MissingOnDebian13,
 }
 
 /// A release of the binary under test, signed with keys that were made for it.
@@ -57,9 +59,14 @@ impl Release {
 
 /// It is built on an image that [`seed`] makes.
 pub(super) fn image(docker: Docker) -> Result<String> {
-    let empty = images::build("server", include_str!("Dockerfile"))?;
+    const DOCKERFILE: &str = include_str!("Dockerfile");
+    let empty = images::build("server", DOCKERFILE)?;
     match docker {
         Docker::Missing => Ok(empty),
+        Docker::MissingOnDebian13 => images::build(
+            "server-13",
+            &DOCKERFILE.replace("bookworm", "trixie").replace("docker.io", "docker.io docker-cli"),
+        ),
         Docker::Installed => {
             let install = "apt-get update && apt-get install --yes --no-install-recommends debootstrap docker.io git";
             images::build("server-with-docker", &format!("FROM {empty}\nRUN {install}\n"))
