@@ -103,7 +103,7 @@ impl ForgeClient {
             return Err(ForgeError::HiddenWorkflows);
         }
         let counts = |suite: &&Value| match suite["app"]["slug"] == "github-actions" {
-            true => runs.is_none(),
+            true => runs.iter().flatten().all(|run| run["check_suite_id"] != suite["id"]),
             // Every installed app has a suite, which stays queued if it runs nothing.
             false => suite["latest_check_runs_count"] != 0,
         };
@@ -127,10 +127,10 @@ fn workflows(mut runs: Vec<Value>) -> Vec<Check> {
     current.map(|run| Check::new(&run["name"], &run["conclusion"])).collect()
 }
 
-/// A run for another event may have other jobs, so it does not make up for a failure.
+/// A run for another event, branch or tag may have other jobs, so it does not make up for a failure.
 fn supersedes(run: &Value, former: &Value) -> bool {
     let is_later = run["workflow_id"] == former["workflow_id"] && run["id"].as_u64() > former["id"].as_u64();
-    is_later
-        && run["conclusion"] != "skipped"
-        && (run["event"] == former["event"] || former["conclusion"] == "cancelled")
+    let repeats = run["event"] == former["event"] && run["head_branch"] == former["head_branch"];
+    let has_cancelled = run["event"] == "push" && former["event"] != "push" && former["conclusion"] == "cancelled";
+    is_later && run["conclusion"] != "skipped" && (repeats || has_cancelled)
 }

@@ -9,7 +9,7 @@ use super::*;
 struct GitHub {
     statuses: Vec<Value>,
     runs: Vec<Value>,
-    /// Those of other apps than Actions.
+    /// Besides those of the runs.
     suites: Vec<Value>,
     /// The lists that the token may not read.
     forbidden: &'static [&'static str],
@@ -20,7 +20,11 @@ const FINE_GRAINED: &[&str] = &["check_suites"];
 impl GitHub {
     fn answer(&self, uri: &Uri) -> (StatusCode, String) {
         let (request, page) = uri.path_and_query().unwrap().as_str().rsplit_once("per_page=50&limit=50&page=").unwrap();
-        let of_runs = self.runs.iter().map(|run| suite("github-actions", 0, run["conclusion"].as_str()));
+        let of_runs = self.runs.iter().map(|run| {
+            let mut suite = suite("github-actions", 0, run["conclusion"].as_str());
+            suite["id"] = run["check_suite_id"].clone();
+            suite
+        });
         let (key, items) = match request.replace(SHA, "SHA").as_str() {
             "/repo/commits/SHA/status?" => ("statuses", self.statuses.clone()),
             "/repo/actions/runs?head_sha=SHA&" => ("workflow_runs", self.runs.clone()),
@@ -44,12 +48,13 @@ fn suite(app: &str, runs: u32, conclusion: Option<&str>) -> Value {
     json!({ "app": { "slug": app, "name": app }, "latest_check_runs_count": runs, "conclusion": conclusion })
 }
 
-/// From `WORKFLOW EVENT [CONCLUSION], …`, oldest first.
+/// From `WORKFLOW EVENT [CONCLUSION [BRANCH]], …`, oldest first.
 fn runs(text: &str) -> Vec<Value> {
     let run = |(id, text): (usize, &str)| {
         let words = Vec::from_iter(text.split(' '));
         let workflow = words[0].as_bytes()[0];
-        json!({ "id": id, "workflow_id": workflow, "name": words[0], "event": words[1], "conclusion": words.get(2) })
+        json!({ "id": id, "workflow_id": workflow, "name": words[0], "event": words[1], "conclusion": words.get(2),
+            "head_branch": words.get(3).unwrap_or(&"main"), "check_suite_id": 100 + id })
     };
     Vec::from_iter(text.split(", ")).into_iter().enumerate().map(run).rev().collect()
 }
@@ -72,6 +77,8 @@ async fn with_either_kind_of_token_the_current_runs_that_the_commit_has_caused_d
         ("Tests pull_request cancelled, Tests push success", "deploy it"),
         ("Tests push success, Tests push", "are running (Tests)"),
         ("Tests push failure, Tests workflow_dispatch success, Tests push skipped", "has failed (Tests)"),
+        ("Tests push failure, Tests push success v1.0", "has failed (Tests)"),
+        ("Tests push cancelled, Tests workflow_dispatch success", "has failed (Tests)"),
         ("A push, B push, C push, D push, E push, F push, G push", "(A, B, C, D, E and 2 more)"),
     ] {
         for forbidden in [&[], FINE_GRAINED] {
@@ -86,6 +93,7 @@ async fn with_either_kind_of_token_the_current_runs_that_the_commit_has_caused_d
 async fn statuses_and_suites_of_others_must_pass_too() {
     for (pending, suite, expected) in [
         ("pontoon/shop", suite("netlify", 0, None), "deploy it"),
+        ("pontoon/shop", suite("github-actions", 0, None), "are running (github-actions)"),
         ("pontoon/shop", suite("circleci", 1, Some("timed_out")), "has failed (circleci)"),
         ("ci/\u{1b}[2J\njenkins", suite("circleci", 1, Some("success")), "are running (ci/ [2J jenkins)"),
     ] {
