@@ -174,9 +174,14 @@ impl Database {
 
     /// Fails unless the primary has every row that was acknowledged or read, and each site's standby gets all that the primary has.
     pub fn check(&self) -> Result<()> {
+        self.check_primary()?;
+        self.check_standbys()
+    }
+
+    pub(crate) fn check_primary(&self) -> Result<()> {
         let loss = self.ledger.loss()?;
         ensure!(loss.is_empty(), "rows are lost: {loss:?}");
-        self.check_standbys()
+        Ok(())
     }
 
     fn check_standbys(&self) -> Result<()> {

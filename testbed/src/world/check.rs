@@ -107,11 +107,8 @@ impl Check {
                 until("a read of the labels", PATIENCE, || world.labels.is_served(since))?;
                 world.labels.check()
             }
-            Self::Commits => {
-                let loss = world.database.ledger.loss()?;
-                ensure!(loss.is_empty(), "{loss:?}");
-                Ok(())
-            }
+            Self::Commits if world.has_replicas() => world.database.check(),
+            Self::Commits => world.database.check_primary(),
             Self::Backups => backups::check(world),
             Self::VolumeLoss => {
                 let (written, content) = (world.journal.writers.written(), journal_content(world)?);
@@ -133,7 +130,7 @@ impl fmt::Display for Check {
         f.write_str(match self {
             Self::Effects => "a command ends, and had its effect if it succeeded",
             Self::ApiWrites => "no acknowledged write to the API is lost",
-            Self::Commits => "no acknowledged commit is lost",
+            Self::Commits => "no acknowledged commit is lost, or missing from a standby",
             Self::Backups => "every backup restores",
             Self::VolumeLoss => "a volume loses no more than predicted",
             Self::OneWriter => "a volume has one writer",
