@@ -40,7 +40,8 @@ impl Controller {
 
 /// A script that asks a balancer for a copy of `procfile-hello`. Nothing in the lab resolves its name.
 fn visit(balancer: impl Display, name: impl Display) -> String {
-    format!("curl -sSf -m 5 -H 'Host: {name}' 'http://{balancer}/' | grep Hello")
+    // sh has no pipefail, and a response that is cut off must not count.
+    format!(r#"(page=$(curl -sSf -m 5 -H 'Host: {name}' 'http://{balancer}/') && echo "$page") | grep Hello"#)
 }
 
 /// The base domain of a cluster that was given none.

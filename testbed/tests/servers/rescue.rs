@@ -28,6 +28,7 @@ volumes:
 #[test]
 fn a_lost_server_comes_back_from_a_bucket() -> Result<()> {
     with_data(&[OLD, NEW], 50, |journey| {
+        journey.bad_input_is_refused()?;
         journey.an_interrupted_rescue_loses_less_than_a_minute()?;
         journey.the_old_server_learns_that_it_was_replaced()
     })
@@ -156,7 +157,8 @@ impl Journey<'_> {
     fn the_old_server_learns_that_it_was_replaced(&self) -> Result<()> {
         self.servers.machines.power_on(&[OLD])?;
         let context = self.laptop.output("pontoon context list | grep -o '[^ ]*-before'")?;
-        self.laptop.until(format!("pontoon status --context {context} 2>&1 | grep 'has replaced this cluster'"))?;
+        let status = format!("pontoon status --context {context} >/root/status 2>&1");
+        self.laptop.until(format!("{status}; grep 'has replaced this cluster' /root/status"))?;
         self.servers.replace(OLD)
     }
 

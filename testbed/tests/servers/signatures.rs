@@ -49,6 +49,7 @@ fn making_a_release_checks_its_input(release: &Release) -> Result<()> {
         let said = String::from_utf8_lossy(&output.stderr);
         ensure!(!output.status.success() && said.contains(sentence), "it is not refused with {sentence:?}: {said}");
     }
+    ensure!(empty.path().read_dir()?.next().is_none(), "a refused release has left files");
     Ok(())
 }
 
