@@ -3,6 +3,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -53,6 +54,10 @@ class Verify(unittest.TestCase):
     def test_a_skipped_test_fails(self) -> None:
         self.commit("echo SKIPPED browsers: none is installed")
         self.expect("hack/verify.py verify", 1, "FAILED: SKIPPED browsers")
+        self.commit("echo SKIPPED advisory locks: there is no PostgreSQL")
+        self.expect("hack/verify.py verify", 1, "FAILED: SKIPPED advisory")
+        self.commit("echo SKIPPED cargo deny check advisories: their database is not reachable")
+        self.expect("hack/verify.py verify", 0)
 
     def test_a_record_counts_only_for_its_commit(self) -> None:
         self.commit("true")
@@ -64,6 +69,17 @@ class Verify(unittest.TestCase):
     def test_the_caller_cannot_choose_another_binary(self) -> None:
         self.commit('test "$PONTOON_BIN$PONTOON_REQUIRE_DOCKER" = 1')
         self.expect("PONTOON_BIN=other hack/verify.py verify", 0)
+
+    def test_no_option_of_the_caller_reaches_a_step(self) -> None:
+        of_make = set(re.findall(r"(?:\$\(|ifdef )([A-Z_]+)", (Path(__file__).parent / "../Makefile").read_text()))
+        of_the_machine = {"CARGO_TARGET_DIR", "CI", "HOME", "MAKE", "MAKEFILE_LIST", "XDG_CACHE_HOME"}
+        options = of_make - of_the_machine | {"NEXTEST_RETRIES", "UPDATE_EXPECT"}
+        self.commit("! env | grep =chosen$")
+        self.expect("".join(f"{name}=chosen " for name in options) + "hack/verify.py verify", 0)
+
+    def test_a_second_run_is_refused_and_told_of_the_first(self) -> None:
+        self.commit('! hack/verify.py nightly 2>~/said && grep "process $(cat ~/pid) " ~/said')
+        self.expect("echo $$ >~/pid; exec hack/verify.py verify", 0)
 
     def test_the_turn_of_ci_rises_once_for_each_landing(self) -> None:
         shutil.copy(Path(__file__).parent / "../.ci/turn", self.hack)

@@ -4,7 +4,8 @@
 usage: verify.py verify|nightly     runs those of hack/checks.toml that have not passed on this commit yet
        verify.py passed             fails unless all of `verify` have; it runs nothing
 
-Records and logs are in ~/.cache/pontoon-verify/COMMIT. Remove that folder to run everything again.
+Records and logs are in ~/.cache/pontoon-verify/COMMIT, or under XDG_CACHE_HOME if that is set.
+Remove that folder to run everything again.
 """
 
 import fcntl
@@ -26,7 +27,13 @@ STEP_HOURS = {"verify": 3, "nightly": 8}
 # With these, a test fails instead of skipping itself.
 REQUIRED = "ACME BROWSER CLOCK DISKS DOCKER GITEA HTTPWG MAIL PYTHON_TOOLS RELEASED_DATA SYSLOG"
 # Advisories change without a commit, so `make advisories` checks them apart.
-SKIPPED = re.compile(r"\bSKIPPED\b(?!.*advisor).*")
+SKIPPED = re.compile(r"\bSKIPPED\b(?! cargo deny check advisories:).*")
+# Variables that could choose another binary, run fewer tests, or let a failing one pass.
+OPTIONS = re.compile(
+    "PONTOON_.*|NEXTEST_.*|UPDATE_EXPECT|MAKEFLAGS"
+    "|APPS|CARGO|CASES|FAULTS|FROM|ONLY|OPTIMIZED|PACKAGE|PLATFORMS|RELEASED|SEEDS?|SITES|SLICE"
+)
+RECORDS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "pontoon-verify")
 
 
 @dataclass(frozen=True)
@@ -46,17 +53,26 @@ def clean_commit() -> str:
     return git("rev-parse", "HEAD")
 
 
+def lock() -> None:
+    """Until this process ends. Two runs at once would overload the machine, and fail each other's tests."""
+    RECORDS.mkdir(parents=True, exist_ok=True)
+    file = os.open(RECORDS / "lock", os.O_RDWR | os.O_CREAT, 0o644)
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        owner = (RECORDS / "lock").read_text()
+        sys.exit(f"verify: process {owner} is already running checks on this machine; wait for it, or stop it")
+    os.ftruncate(file, 0)
+    os.write(file, str(os.getpid()).encode())
+
+
 class Record:
     """Keeps every attempt, since a step that passes only when repeated has found a bug."""
 
     def __init__(self, commit: str, suite: str) -> None:
-        self.folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "pontoon-verify", commit, suite)
+        self.folder = RECORDS / commit / suite
         self.folder.mkdir(parents=True, exist_ok=True)
         self.file = self.folder / "record.json"
-        try:
-            fcntl.flock(os.open(self.folder, os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            sys.exit(f"verify: `make {suite}` is running on this commit; wait until it has ended")
         try:
             self.attempts = [Attempt(**one) for one in json.loads(self.file.read_text())] if self.file.exists() else []
         except (ValueError, TypeError) as error:
@@ -91,10 +107,8 @@ def steps_of(suite: str) -> list[str]:
 
 
 def environment() -> dict[str, str]:
-    """Without the caller's PONTOON_ and make variables, which could choose another binary or fewer tests."""
     kept = ("PONTOON_RELEASED_DATA", "PONTOON_DEBIAN_MIRROR")
-    dropped = re.compile("PONTOON_.*|MAKEFLAGS|APPS|CASES|FAULTS|ONLY|OPTIMIZED|SEEDS?|SLICE")
-    own = {name: value for name, value in os.environ.items() if name in kept or not dropped.fullmatch(name)}
+    own = {name: value for name, value in os.environ.items() if name in kept or not OPTIONS.fullmatch(name)}
     return own | {f"PONTOON_REQUIRE_{name}": "1" for name in REQUIRED.split()}
 
 
@@ -119,6 +133,8 @@ def run(step: str, log: Path, hours: int) -> Attempt:
 
 def main(action: str) -> None:
     suite, commit = "verify" if action == "passed" else action, clean_commit()
+    if action != "passed":
+        lock()
     steps, record = steps_of(suite), Record(commit, suite)
     for step in record.missing(steps) if action != "passed" else []:
         attempt = run(step, record.folder / f"{len(record.attempts) + 1}.log", STEP_HOURS[suite])
@@ -139,7 +155,7 @@ def main(action: str) -> None:
 if __name__ == "__main__":
     if sys.argv[1:] not in (["verify"], ["nightly"], ["passed"]):
         print(__doc__, file=sys.stderr)
-        sys.exit(0 if sys.argv[1:] == ["--help"] else 2)
+        sys.exit(0 if sys.argv[1:] in (["-h"], ["--help"]) else 2)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         main(sys.argv[1])
