@@ -73,7 +73,7 @@ class Verify(unittest.TestCase):
     def test_no_option_of_the_caller_reaches_a_step(self) -> None:
         of_make = set(re.findall(r"(?:\$\(|ifdef )([A-Z_]+)", (Path(__file__).parent / "../Makefile").read_text()))
         of_the_machine = {"CARGO_TARGET_DIR", "CI", "HOME", "MAKE", "MAKEFILE_LIST", "XDG_CACHE_HOME"}
-        options = of_make - of_the_machine | {"NEXTEST_RETRIES", "UPDATE_EXPECT"}
+        options = of_make - of_the_machine | {"FUZZ_SECONDS", "NEXTEST_RETRIES", "UPDATE_EXPECT"}
         self.commit("! env | grep =chosen$")
         self.expect("".join(f"{name}=chosen " for name in options) + "hack/verify.py verify", 0)
 
