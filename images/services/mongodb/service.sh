@@ -6,6 +6,12 @@
 # Not /data/db: the image declares that as a volume of Docker, which would hide ours.
 readonly data=/data/mongodb account=(--username app "--password=$SERVICE_PASSWORD" --authenticationDatabase admin)
 
+# The image turns on the per-CPU caches of MongoDB's allocator, which crash it from Linux 6.19 on (SERVER-121912).
+# Linux 7.0.14 mends that, but the version that a distribution reports does not tell whether it has the fix.
+if printf '%s\n' 6.19 "$(uname -r)" | sort --version-sort --check=quiet; then
+    export GLIBC_TUNABLES=glibc.pthread.rseq=1
+fi
+
 ping() { mongosh --quiet --eval 'db.runCommand({ ping: 1 })' "$@"; }
 
 # Without access control, so not on the port that is checked and attached.

@@ -171,6 +171,30 @@ mod tests {
         }
     }
 
+    /// The variable with which MongoDB's recipe runs its programs on a kernel.
+    fn tunables_of_mongodb(kernel: &str) -> String {
+        let (folder, source) = (tempfile::tempdir().unwrap(), Recipe::of(Kind::named("mongodb").unwrap()));
+        let source = source.pack(&Additions::default()).unwrap();
+        tar::Archive::new(GzDecoder::new(&source[..])).unpack(&folder).unwrap();
+        let script = format!("uname() {{ echo {kernel}; }}; mongosh() {{ printenv GLIBC_TUNABLES; }}; . ./service.sh");
+        let mut shell = std::process::Command::new("bash");
+        // As in the image.
+        shell.env("GLIBC_TUNABLES", "glibc.pthread.rseq=0").env("SERVICE_PASSWORD", "secret");
+        let output = shell.current_dir(&folder).args(["-c", &script, "bash", "check"]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    #[test]
+    fn mongodb_has_no_per_cpu_caches_on_the_kernels_where_they_crash() {
+        for kernel in ["5.15.0-91-generic", "6.8.0-45-generic", "6.18.9+deb14-amd64"] {
+            assert_eq!(tunables_of_mongodb(kernel), "glibc.pthread.rseq=0\n", "{kernel}");
+        }
+        for kernel in ["6.19.0", "7.0.0-14-generic", "10.1.2"] {
+            assert_eq!(tunables_of_mongodb(kernel), "glibc.pthread.rseq=1\n", "{kernel}");
+        }
+    }
+
     #[test]
     fn an_extension_or_a_refresh_leads_to_other_images() {
         let kind = Kind::named("postgres").unwrap();
