@@ -98,7 +98,12 @@ need_room() { # FOLDER ADVICE
 }
 
 need_room_in_engine() {
-    need_room "$("$docker" info --format '{{.DockerRootDir}}')" "free some, for example with 'docker system prune'"
+    local advice="free some, for example with 'docker system prune'" root
+    need_room "$("$docker" info --format '{{.DockerRootDir}}')" "$advice"
+    # With containerd's image store, images are in its own folder.
+    [[ $("$docker" info --format '{{.DriverStatus}}') = *io.containerd.snapshotter* ]] || return 0
+    root=$(sed -En "/^ *\[/q; s/^ *root *= *[\"']([^\"']+).*/\1/p" /etc/containerd/config.toml 2>/dev/null) || true
+    need_room "${root:-/var/lib/containerd}" "$advice"
 }
 
 # ---- runtimes ------------------------------------------------------------------------------------

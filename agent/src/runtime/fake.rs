@@ -271,8 +271,8 @@ impl Runtime for FakeRuntime {
         stream::iter([line]).boxed()
     }
 
-    fn storage(&self) -> BoxFuture<'_, Option<PathBuf>> {
-        Box::pin(std::future::ready(self.inner().storage.clone()))
+    fn storage(&self) -> BoxFuture<'_, Vec<PathBuf>> {
+        Box::pin(std::future::ready(Vec::from_iter(self.inner().storage.clone())))
     }
 
     fn written(&self) -> BoxFuture<'_, Vec<(ServoId, MemoryBytes)>> {

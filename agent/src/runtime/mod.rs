@@ -427,9 +427,9 @@ pub trait Runtime: Send + Sync + 'static {
     /// `caches` also the build caches.
     fn leave(&self, caches: bool) -> BoxFuture<'_, Result<(), RuntimeError>>;
 
-    /// The folder where the runtime stores containers and images, if it is not the data folder of the agent.
-    fn storage(&self) -> BoxFuture<'_, Option<PathBuf>> {
-        Box::pin(std::future::ready(None))
+    /// The folders where the runtime stores containers and images, besides the data folder of the agent.
+    fn storage(&self) -> BoxFuture<'_, Vec<PathBuf>> {
+        Box::pin(std::future::ready(Vec::new()))
     }
 
     /// The memory used by containers that do not belong to Pontoon.

@@ -37,6 +37,7 @@ mod renewal;
 mod servo;
 mod session;
 mod socket;
+mod storage;
 mod tags;
 mod trial;
 mod usage;
@@ -499,8 +500,10 @@ impl Runtime for DockerRuntime {
         })
     }
 
-    fn storage(&self) -> BoxFuture<'_, Option<PathBuf>> {
-        Box::pin(async { Some(self.engine.info().await.ok()?.docker_root_dir?.into()) })
+    fn storage(&self) -> BoxFuture<'_, Vec<PathBuf>> {
+        Box::pin(async {
+            storage::folders(&self.engine.info().await.unwrap_or_default(), storage::CONTAINERD_CONFIG.as_ref())
+        })
     }
 
     fn foreign_memory(&self) -> BoxFuture<'_, Result<MemoryBytes, RuntimeError>> {

@@ -100,14 +100,14 @@ impl Volumes {
         let ((script, user), cancel) = (script_of(order.database), cancel.child_token());
         let trial =
             Trial { servo: order.servo, user, script, argument: "load", file: file.to_owned(), cancel: cancel.clone() };
-        let storage = self.runtime.storage().await.filter(|folder| folder.exists());
+        let storage = Vec::from_iter(self.runtime.storage().await.into_iter().filter(|folder| folder.exists()));
         let mut running = self.runtime.run_trial(trial);
         loop {
             tokio::select! {
                 result = &mut running => return result.map_err(io::Error::other),
                 () = sleep(DISK_POLL) => {}
             }
-            if let Some(Err(full)) = storage.as_ref().map(|folder| disk::check_room(folder, 0)) {
+            if let Err(full) = storage.iter().try_for_each(|folder| disk::check_room(folder, 0)) {
                 cancel.cancel();
                 return running.await.map_err(|_| full);
             }
