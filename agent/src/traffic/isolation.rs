@@ -23,6 +23,7 @@ use crate::host::iptables::{LOCK_WAIT, check_output, command, restore, with_time
 const SSH: u16 = 22;
 /// The built-in chains of the table `mangle`, each with ours.
 const CHAINS: [(&str, &str); 2] = [("INPUT", "PONTOON-DRILL-IN"), ("OUTPUT", "PONTOON-DRILL-OUT")];
+const TRIAL_CHAIN: &str = "PONTOON-DRILL-TRIAL";
 
 struct Isolation {
     order: Isolate,
@@ -79,9 +80,23 @@ pub(crate) async fn end() -> Result<(), String> {
     Ok(())
 }
 
+/// Tries a rule with the match `time` in a chain that no packet passes.
+async fn check_time_match(apply: impl AsyncFn(String) -> Result<(), String>) -> Result<(), String> {
+    let in_empty_chain = |line: String| apply(format!("*mangle\n:{TRIAL_CHAIN} - [0:0]\n{line}\nCOMMIT\n"));
+    let tried = in_empty_chain(format!("-A {TRIAL_CHAIN} -m time --datestop 2000-01-01 -j RETURN")).await;
+    // If this fails too, the cause is another one.
+    in_empty_chain(format!("-X {TRIAL_CHAIN}")).await?;
+    tried.map_err(|_| {
+        "its kernel lacks the module xt_time, by which an isolation ends even if Pontoon fails. Kernels of RHEL, \
+         Rocky Linux and AlmaLinux do not have it; drill another site, or use another kernel there"
+            .to_owned()
+    })
+}
+
 impl Isolation {
     async fn begin(&self) -> Result<(), String> {
         end().await?;
+        check_time_match(async |rules| restore("iptables-restore", &rules).await).await?;
         restore("iptables-restore", &self.rules(false)).await?;
         match restore("ip6tables-restore", &self.rules(true)).await {
             Err(why) if self.order.other_sites.iter().any(SocketAddr::is_ipv6) => Err(why),
@@ -151,6 +166,16 @@ fn ports_of_other_roles(listed: &str, own_pid: u32) -> BTreeSet<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_kernel_without_the_time_match_is_told_from_missing_rights() {
+        let refusing = async |part: &str| {
+            check_time_match(async |rules| if rules.contains(part) { Err("refused".into()) } else { Ok(()) }).await
+        };
+        assert_eq!(refusing("-j DROP").await, Ok(()));
+        assert!(refusing("-m time").await.unwrap_err().contains("lacks the module xt_time"));
+        assert_eq!(refusing("*mangle").await, Err("refused".into()));
+    }
 
     #[test]
     fn only_the_ports_of_other_roles_are_closed() {
