@@ -40,6 +40,8 @@ pub use bucket::Deleted;
 pub use latest::Bundles;
 pub use pontoon_api::data::backups::Access;
 pub use restore::{Place, Restored, restore};
+#[cfg(test)]
+pub(crate) use sftp::limited::LimitedSshd;
 pub(crate) use target::superfluous;
 pub use target::{Found, SUFFIX, Target};
 pub use target_error::TargetError;

@@ -143,19 +143,27 @@ pub(super) fn line(text: &str) -> io::Result<Data> {
 #[cfg(test)]
 mod tests {
     use std::io::Write;
+    use std::sync::Arc;
+
+    use pontoon_backup::seal::SecretString;
 
     use super::*;
+    use crate::data::backup::LimitedSshd;
 
     /// Chunk `number` ends at second `number + 1`, and has its number 100,000 times.
     async fn stored(number: u64) -> Vec<u8> {
+        chunk(number, &number.to_string().repeat(100_000)).try_collect::<Vec<_>>().await.unwrap().concat()
+    }
+
+    fn chunk(number: u64, content: &str) -> Data {
         let position = |lsn| ArchivePosition { system: 1, timeline: 1, lsn };
         let header =
             ChunkHeader { at: Timestamp((number + 1) * 1000), from: position(number), to: position(number + 1) };
         let mut encoder = zstd::Encoder::new(Vec::new(), 1).unwrap();
         encoder.include_checksum(true).unwrap();
-        encoder.write_all(number.to_string().repeat(100_000).as_bytes()).unwrap();
+        encoder.write_all(content.as_bytes()).unwrap();
         let content = stream::iter([Ok(encoder.finish().unwrap().into())]).boxed();
-        with_header(&header, content).unwrap().try_collect::<Vec<_>>().await.unwrap().concat()
+        with_header(&header, content).unwrap()
     }
 
     /// The numbers of the chunks that a restore gets.
@@ -176,6 +184,28 @@ mod tests {
         assert_eq!(read(&[&first, &second, b"damaged"], Some(1001)).await.unwrap(), "01");
         assert_eq!(read(&[&first, &second], Some(1000)).await.unwrap(), "0");
         assert_eq!(zstd::decode_all(&first[..]).unwrap().len(), 100_000, "zstd skips the header");
+    }
+
+    #[tokio::test]
+    async fn two_thousand_chunks_are_restored_from_an_sshd_that_limits_logins() {
+        const CHUNKS: u64 = 2_000;
+        let (server, passphrase) = (Arc::new(LimitedSshd::start()), SecretString::from("secret".to_owned()));
+        let content = |number: u64| format!("commit {number}\n").repeat(1_000);
+        for number in 0..CHUNKS {
+            let data = chunk(number, &content(number));
+            server.target().write(&format!("wal/{number}"), data, 0, passphrase.clone()).await.unwrap();
+        }
+        // Like `Copier::open`, which opens the target anew for each.
+        let opened = stream::iter(0..CHUNKS).map(move |number| {
+            let (target, passphrase, path) = (server.target(), passphrase.clone(), format!("wal/{number}"));
+            async move {
+                let data = target.decrypted(&path, passphrase).await.map(StreamExt::boxed).map_err(io::Error::from);
+                (data, Location { place: Place::Storage("sftp".into()), path })
+            }
+        });
+        let parts: Vec<Bytes> = join(opened.buffered(OPENED_AT_ONCE).boxed(), None).try_collect().await.unwrap();
+        let restored = zstd::decode_all(&parts.concat()[..]).unwrap();
+        assert!(restored == String::from_iter((0..CHUNKS).map(content)).as_bytes());
     }
 
     #[tokio::test]

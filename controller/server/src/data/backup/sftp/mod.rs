@@ -2,6 +2,8 @@
 
 mod connection;
 mod files;
+#[cfg(test)]
+pub(super) mod limited;
 mod shared;
 mod store;
 
