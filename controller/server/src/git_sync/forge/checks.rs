@@ -49,7 +49,7 @@ impl Checks {
             return Some(format!("note: it has no checks yet; {way_out}"));
         }
         if let Some(names) = self.names(Verdict::Failure) {
-            let way_out = "it is deployed if that passes when it is run again";
+            let way_out = "run the check again to deploy this commit";
             return Some(format!("warning: a check has failed ({names}); {way_out}"));
         }
         self.names(Verdict::Pending).map(|names| format!("note: its checks are running ({names})"))

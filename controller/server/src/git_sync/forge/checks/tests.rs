@@ -104,6 +104,13 @@ async fn statuses_and_suites_of_others_must_pass_too() {
 }
 
 #[tokio::test]
+async fn our_own_status_and_an_idle_suite_are_no_checks() {
+    let statuses = vec![json!({ "context": "pontoon/shop", "state": "success" })];
+    let github = GitHub { statuses, suites: vec![suite("netlify", 0, None)], ..GitHub::default() };
+    assert_says(&github.checks().await.unwrap(), "no checks yet");
+}
+
+#[tokio::test]
 async fn workflows_that_the_token_may_not_read_do_not_pass_unseen() {
     let statuses = vec![json!({ "context": "lint", "state": "success" })];
     let github = GitHub { statuses, runs: runs("Tests push failure"), ..GitHub::default() };
