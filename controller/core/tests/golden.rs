@@ -1326,7 +1326,8 @@ fn golden_bytes_of_every_row() {
         has_framework_defaults: true,
         toolchains: vec!["Go 1.26.1".into()],
         built_in: ["VITE_*".into()].into(),
-        database_variables: [DatabaseVariables::Jdbc, DatabaseVariables::Quarkus].into(),
+        database_variables: [DatabaseVariables::Jdbc, DatabaseVariables::Quarkus, DatabaseVariables::MariaDbDriver]
+            .into(),
         ..settings()
     };
     row(&mut text, "Release with a plan", &Release { settings: planned, ..release.clone() });

@@ -21,6 +21,13 @@ pub(crate) fn variables(files: &Inspection, manifest: &Manifest) -> BTreeSet<Dat
     all
 }
 
+/// An app that also has MySQL's driver works with that, and may have the other only for its tests.
+pub(crate) fn needs_mariadb_scheme(files: &Inspection) -> bool {
+    let has_any = |drivers: &[&str]| drivers.iter().any(|driver| java::uses(files, driver));
+    has_any(&["org.mariadb.jdbc", "quarkus-jdbc-mariadb"])
+        && !has_any(&["com.mysql", "mysql-connector", "quarkus-jdbc-mysql"])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

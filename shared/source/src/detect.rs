@@ -206,6 +206,8 @@ fn with_manifest(
     };
     let storage = folder.zip(ruby::sqlite_folder(files)).map(|(folder, storage)| format!("{folder}/{storage}"));
     let of_framework = plan.defaults.iter().flat_map(|defaults| defaults.database).cloned();
+    let is_for_mariadb = !history.is_below_level_7 && database::needs_mariadb_scheme(files);
+    let of_framework = of_framework.chain(is_for_mariadb.then_some(DatabaseVariables::MariaDbDriver));
     Ok(Detected {
         data_folders: (manifest.container.image_volumes != Some(false)).then(|| storage.into_iter().collect()),
         dockerfile_volumes: if builder.name() == "dockerfile" {
@@ -382,7 +384,7 @@ impl Detected {
             lines.extend(self.effective.iter().map(|(key, setting)| format!("setting {key}: {setting}")));
         }
         if self.plan.defaults.is_some() {
-            let names = Vec::from_iter(self.database_variables.iter().map(DatabaseVariables::names));
+            let names = Vec::from_iter(self.database_variables.iter().filter_map(DatabaseVariables::names));
             lines.push(format!("an attached database is in: DATABASE_URL, {}", names.join(", ")));
         }
         lines

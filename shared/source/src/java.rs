@@ -60,11 +60,13 @@ pub(super) fn other_version(files: &Inspection, chosen: u32) -> Option<Note> {
     })
 }
 
-/// Whether a build file names a group or a plugin that begins so. Those of Gradle are programs, so any mention counts.
-pub(super) fn uses(files: &Inspection, group: &str) -> bool {
+/// Whether a build file names a group, an artifact or a plugin that begins so. Those of Gradle are programs, so any
+/// mention counts.
+pub(super) fn uses(files: &Inspection, name: &str) -> bool {
     let poms = files.texts().filter(|(path, _)| path.rsplit('/').next() == Some("pom.xml"));
-    poms.flat_map(|(_, text)| xml::values(text, "groupId")).any(|found| found.starts_with(group))
-        || GRADLE.into_iter().any(|file| files.text(file).is_some_and(|text| text.contains(group)))
+    let mut names = poms.flat_map(|(_, text)| ["groupId", "artifactId"].map(|tag| xml::values(text, tag))).flatten();
+    names.any(|found| found.starts_with(name))
+        || GRADLE.into_iter().any(|file| files.text(file).is_some_and(|text| text.contains(name)))
 }
 
 /// `None` for an app that comes built.

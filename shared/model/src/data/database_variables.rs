@@ -16,9 +16,11 @@ pub enum DatabaseVariables {
     Spring,
     /// A further database of a Rails app, such as `cache`. It is on the same server, and Rails creates it.
     Rails(String),
-    /// Heroku's for Java. From feature level 7 on, like the next.
+    /// Heroku's for Java. From feature level 7 on, like those below.
     Jdbc,
     Quarkus,
+    /// No variables of its own. The JDBC URLs of the others are for MariaDB's driver, which refuses MySQL's scheme.
+    MariaDbDriver,
 }
 
 /// The URL of an attached service.
@@ -62,22 +64,32 @@ impl DatabaseVariables {
     pub const URL: &str = "DATABASE_URL";
 
     /// For people.
-    pub fn names(&self) -> String {
-        match self {
+    pub fn names(&self) -> Option<String> {
+        Some(match self {
             Self::Libpq => "PG*".into(),
             Self::Laravel => "DB_URL".into(),
             Self::Spring => "SPRING_DATASOURCE_*".into(),
-            Self::Rails(name) => format!("{}_{}", name.to_ascii_uppercase(), Self::URL),
+            Self::Rails(name) => Self::of_rails(name),
             Self::Jdbc => "JDBC_DATABASE_*".into(),
             Self::Quarkus => "QUARKUS_DATASOURCE_*".into(),
-        }
+            Self::MariaDbDriver => return None,
+        })
+    }
+
+    fn of_rails(database: &str) -> String {
+        format!("{}_{}", database.to_ascii_uppercase(), Self::URL)
     }
 
     pub fn add(all: &BTreeSet<Self>, env: &mut BTreeMap<String, String>) {
         let Some(text) = env.get(Self::URL).cloned() else { return };
         let Some(url) = Url::parse(&text) else { return };
+        let driver = match url.is_postgres {
+            true => "postgresql",
+            false if all.contains(&Self::MariaDbDriver) => "mariadb",
+            false => "mysql",
+        };
         for wanted in all {
-            let variables = wanted.of(&url);
+            let variables = wanted.of(&url, driver);
             // Laravel's own example says which kind of database it is, and nothing else.
             let is_other = |(name, value): &(String, String)| {
                 env.get(name).is_some_and(|own| name != "DB_CONNECTION" || own != value)
@@ -90,9 +102,9 @@ impl DatabaseVariables {
         }
     }
 
-    fn of(&self, url: &Url<'_>) -> Vec<(String, String)> {
+    fn of(&self, url: &Url<'_>, driver: &str) -> Vec<(String, String)> {
         let &Url { whole, is_postgres, user, ref password, escaped_password, host, port, database } = url;
-        let jdbc = format!("jdbc:{}://{host}:{port}/{database}", if is_postgres { "postgresql" } else { "mysql" });
+        let jdbc = format!("jdbc:{driver}://{host}:{port}/{database}");
         let named =
             |pairs: &[(&str, &str)]| pairs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
         match self {
@@ -123,7 +135,8 @@ impl DatabaseVariables {
                 ("QUARKUS_DATASOURCE_PASSWORD", password),
             ]),
             Self::Rails(_) if !is_postgres => Vec::new(),
-            Self::Rails(name) => named(&[(&self.names(), &format!("{whole}_{name}"))]),
+            Self::Rails(name) => named(&[(&Self::of_rails(name), &format!("{whole}_{name}"))]),
+            Self::MariaDbDriver => Vec::new(),
         }
     }
 }

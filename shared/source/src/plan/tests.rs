@@ -103,6 +103,24 @@ fn only_the_output_ships_if_nothing_else_can_be_needed() {
 }
 
 #[test]
+fn jdbc_urls_are_for_the_driver_that_the_build_names() {
+    let scheme = |history: &History, groups: &[&str], database: &str| {
+        let drivers = String::from_iter(groups.iter().map(|group| format!("<groupId>{group}</groupId>")));
+        let pom = SPRING.1.replace("</project>", &format!("{drivers}</project>"));
+        let mut env = [("DATABASE_URL".to_owned(), format!("{database}://app:0f@db.internal:3306/app"))].into();
+        DatabaseVariables::add(&with(history, &[("pom.xml", &pom)]).database_variables, &mut env);
+        env["SPRING_DATASOURCE_URL"].split_once("://").unwrap().0.to_owned()
+    };
+    let (new, mariadb) = (History::default(), "org.mariadb.jdbc");
+    assert_eq!(scheme(&new, &[mariadb], "mysql"), "jdbc:mariadb");
+    assert_eq!(scheme(&of_version_1_0(), &[mariadb], "mysql"), "jdbc:mariadb");
+    assert_eq!(scheme(&new, &[mariadb], "postgresql"), "jdbc:postgresql");
+    assert_eq!(scheme(&new, &[mariadb, "com.mysql"], "mysql"), "jdbc:mysql", "an app that works keeps its driver");
+    let upgrading = History { is_below_level_7: true, ..of_version_1_0() };
+    assert_eq!(scheme(&upgrading, &[mariadb], "mysql"), "jdbc:mysql");
+}
+
+#[test]
 fn a_new_app_gets_the_defaults_of_its_framework_that_it_does_not_set() {
     let memory = |detected: &Detected| detected.manifest.scale.get("memory").map(ToString::to_string);
     let spring = new(&[SPRING]);

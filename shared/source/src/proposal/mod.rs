@@ -27,8 +27,8 @@ const DRIVERS: [(&str, &str); 4] = [
     (
         "mariadb",
         "mysqlclient pymysql aiomysql mysql-connector-python flask-mysqldb mysql mysql2 mariadb trilogy prisma[mysql] \
-         ext-pdo_mysql ext-mysqli mysql-connector-j mysql-connector-java quarkus-jdbc-mysql \
-         github.com/go-sql-driver/mysql gorm.io/driver/mysql sqlx[mysql] diesel[mysql]",
+         ext-pdo_mysql ext-mysqli mysql-connector-j mysql-connector-java quarkus-jdbc-mysql mariadb-java-client \
+         quarkus-jdbc-mariadb github.com/go-sql-driver/mysql gorm.io/driver/mysql sqlx[mysql] diesel[mysql]",
     ),
     (
         "mongodb",
