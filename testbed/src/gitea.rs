@@ -37,13 +37,17 @@ impl Gitea {
         for user in ["owner", "outsider"] {
             gitea.run(&format!("admin user create --username {user} --email {user}@example.org --password {PASSWORD} --must-change-password=false"))?;
         }
-        let printed = gitea.run(
-            "admin user generate-access-token --raw --username owner --scopes write:repository,write:issue,read:user",
-        )?;
-        // On a busy machine, it also prints lines of its log.
-        gitea.token = printed.lines().filter(|line| !line.contains(' ')).collect();
+        gitea.token = gitea.create_token("write:repository,write:issue,read:user")?;
         gitea.restart()?;
         Ok(gitea)
+    }
+
+    /// One of the user `owner`.
+    pub fn create_token(&self, scopes: &str) -> Result<String> {
+        let options = format!("--username owner --token-name {scopes} --scopes {scopes}");
+        let printed = self.run(&format!("admin user generate-access-token --raw {options}"))?;
+        // On a busy machine, it also prints lines of its log.
+        Ok(printed.lines().filter(|line| !line.contains(' ')).collect())
     }
 
     fn command(&self, arguments: &str) -> Command {

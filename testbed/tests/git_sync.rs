@@ -168,6 +168,7 @@ fn the_newest_commit_of_a_connected_branch_is_deployed() -> Result<()> {
         printed.contains("added a webhook") && printed.contains("v1 is live") && !printed.contains('\x1b'),
         "{printed}"
     );
+    ensure!(!printed.contains("the token may not"), "{printed}");
 
     scene.until_status(&scene.push("main", "README", "another folder")?, "success", "No changes")?;
     ensure!(scene.releases()? == 1);
@@ -195,6 +196,10 @@ fn the_newest_commit_of_a_connected_branch_is_deployed() -> Result<()> {
     ensure!(!scene.pontoon("git status", "")?.contains("no longer live"));
     scene.pontoon("rollback", "")?;
     ensure!(scene.pontoon("git sync", "")?.contains("no longer live"));
+
+    let connect = format!("git connect http://{}/owner/shop --token-stdin", scene.gitea.web);
+    let printed = scene.pontoon(&connect, &scene.gitea.create_token("write:repository")?)?;
+    ensure!(printed.contains("the token may not comment on pull requests"), "{printed}");
 
     scene.pontoon("git disconnect", "")?;
     ensure!(scene.gitea.get(&format!("{REPOSITORY}/hooks"))? == json!([]));

@@ -253,6 +253,8 @@ async fn try_permissions(mut forge: ForgeClient, source: &GitSource, tip: &str) 
         checks of other apps; use a classic token if you need those";
     const NO_STATUSES: &str = "warning: the token may not set commit statuses; let it write them, or connect with \
         USER:TOKEN, which uses no API";
+    const NO_COMMENTS: &str = "note: the token may not comment on pull requests; for previews, let it write pull \
+        requests (at Gitea: issues)";
     let mut notes = Vec::new();
     if source.wait_for_ci.is_some() {
         let checks = forge.checks(tip).await.map_err(|error| error.failed_to("wait for CI"))?;
@@ -260,6 +262,9 @@ async fn try_permissions(mut forge: ForgeClient, source: &GitSource, tip: &str) 
     }
     if !forge.may_set_statuses().await {
         notes.push(NO_STATUSES.to_owned());
+    }
+    if !forge.may_comment().await {
+        notes.push(NO_COMMENTS.to_owned());
     }
     Ok(notes)
 }

@@ -192,6 +192,17 @@ impl ForgeClient {
         !(error.is_forbidden() || error.is_gone() && self.forge.kind == ForgeKind::GitHub)
     }
 
+    /// Tries that with an empty request, which no forge carries out.
+    pub(super) async fn may_comment(&mut self) -> bool {
+        let path = match self.forge.kind {
+            // It needs the same permission, and no pull request has to exist.
+            ForgeKind::GitHub => "/pulls",
+            ForgeKind::Gitea => "/issues/0/comments",
+            ForgeKind::GitLab => "/merge_requests/0/notes",
+        };
+        !self.send(Method::POST, path, Some(json!({}))).await.is_err_and(|error| error.is_forbidden())
+    }
+
     /// For a client of the API's top: the URLs of the repositories that the token's owner works on.
     pub(super) async fn repositories(&mut self) -> Result<Vec<String>, ForgeError> {
         let path = self

@@ -159,3 +159,14 @@ async fn the_permission_for_statuses_is_tried_on_no_real_commit() {
         assert!(requests.lock().unwrap()[0].starts_with(&format!("POST /repo/statuses/{} ", "0".repeat(40))));
     }
 }
+
+#[tokio::test]
+async fn the_permission_for_comments_is_tried_on_no_real_pull_request() {
+    for (kind, path) in [(ForgeKind::GitHub, "pulls"), (ForgeKind::Gitea, "issues/0/comments")] {
+        for (status, is_allowed) in [(422, true), (404, true), (403, false)] {
+            let (mut forge, requests) = forge(kind, vec![(status, json!({}))]).await;
+            assert_eq!(forge.may_comment().await, is_allowed, "{status}");
+            assert_eq!(requests.lock().unwrap()[0], format!("POST /repo/{path} {{}}"));
+        }
+    }
+}
