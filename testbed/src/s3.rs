@@ -86,6 +86,16 @@ impl S3 {
         tags.into_iter().map(variable).collect()
     }
 
+    /// The method and the path of each request so far.
+    pub fn requests(&self) -> Result<Vec<(&'static str, String)>> {
+        let request = |line: &str| {
+            let is_there =
+                |method| Some((method, line.split_once(&format!("{method} /"))?.1.split(' ').next()?.into()));
+            ["GET", "HEAD", "PUT", "POST", "DELETE"].into_iter().find_map(is_there)
+        };
+        Ok(std::fs::read_to_string(&self.log)?.lines().filter_map(request).collect())
+    }
+
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use pontoon_testbed::cluster::PATIENCE;
@@ -107,6 +108,42 @@ fn temporary_keys_and_a_bucket_with_versioning(cluster: &Cluster, store: &S3, pa
     let restore = ["restore", "s3://backups/home", "--data-dir", to.to_str().context("path")?];
     let (code, said) = run_with(&keys, cluster, store, passphrase, &restore)?;
     ensure!(code == 0 && said.contains("with 1 app,"), "{code}: {said}");
+    Ok(())
+}
+
+#[test]
+fn an_idle_cluster_reads_its_bucket_less_than_2000_times_a_day() -> Result<()> {
+    /// One every 30 s, and one for each check of the target.
+    const MARKERS_A_DAY: usize = 2880 + 288;
+    /// Five minutes, in which everything that is not hourly or daily happens.
+    const MARKERS: usize = 11;
+    if !skip::python_tools_or_skip("the requests of an idle cluster") {
+        return Ok(());
+    }
+    let (cluster, folder) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
+    let store = S3::start(folder.path(), "backups")?;
+    let (code, said) = run(&cluster, &store, "", &["backup", "set", "s3://backups/home"])?;
+    ensure!(code == 0, "{said}");
+    cluster.json(&["backup", "create"])?;
+    let requests_during = |markers: usize| {
+        let earlier = store.requests()?.len();
+        until("the markers", Duration::from_secs(60) * u32::try_from(markers)?, || {
+            let requests = store.requests()?.split_off(earlier);
+            let written =
+                requests.iter().filter(|(method, path)| *method == "PUT" && path.contains(".writer-")).count();
+            ensure!(written >= markers, "{written} of {markers} were written");
+            Ok(requests)
+        })
+    };
+    // The latest state follows the backup.
+    requests_during(3)?;
+    let requests = requests_during(MARKERS)?;
+    // The state changes when other tests add networks. Storing it reads and raises the serial, and uses its own folder.
+    let is_read = |(method, path): &&(&str, String)| ["GET", "HEAD"].contains(method) && !path.contains("-latest/");
+    let changes = requests.iter().filter(|(method, path)| *method == "PUT" && path.contains(".serial-")).count();
+    let reads = requests.iter().filter(is_read).count().saturating_sub(changes);
+    eprintln!("{reads} reads in five minutes, besides those for {changes} changes of the state");
+    ensure!(reads > 0 && reads * MARKERS_A_DAY / MARKERS < 2000, "{requests:?}");
     Ok(())
 }
 

@@ -21,7 +21,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::restore::restore_adapted;
 use super::target::parse_name;
-use super::writers::{MARK_EVERY, Writer};
+use super::writers::{MARK_EVERY, READ_FENCE_EVERY, Writer};
 use super::{BackupError, Bundles, Found, Place, Target, TargetError};
 use crate::data::volumes::losses::worst_losses;
 use crate::sealing::{SealError, SealingKeys, WithToken};
@@ -139,7 +139,7 @@ impl Rescuer {
         let was_fenced = self.runtime.block_on(self.target.is_fenced(&self.cluster, &self.writer.folder))?;
         let text = "`pontoon rescue` has replaced this cluster. While this file exists, it writes nothing here.\n";
         self.runtime.block_on(self.target.put(&fence, Bytes::from_static(text.as_bytes())))?;
-        let restored = match self.watch_for_silence(SILENCE, silent_since) {
+        let restored = match self.watch_for_silence(READ_FENCE_EVERY + SILENCE, silent_since) {
             Ok(Some(_)) => self.restore_state(place, finish),
             Ok(None) => Err(RescueError::IgnoresFence(self.cluster.clone())),
             Err(error) => Err(error.into()),

@@ -27,7 +27,7 @@ use super::{Access, TargetError, latest};
 use crate::causes::with_causes;
 use crate::sealing::{SealError, SealingKeys, WithToken};
 
-const S3: &str = "s3://";
+pub(super) const S3: &str = "s3://";
 /// The end of each backup's name.
 pub const SUFFIX: &str = ".backup";
 /// What is sent or read at once, unless a file needs larger parts.

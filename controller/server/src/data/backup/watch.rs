@@ -9,12 +9,15 @@ use pontoon_kit::next_tick;
 use pontoon_model::{BackupsRow, Place, TargetFindings};
 use tokio::time::{Instant, timeout};
 
+use super::target::S3;
 use super::task::CHECK_EVERY;
 use super::{Target, TargetError, probe};
 use crate::data::volumes::Copier;
 use crate::leader::{LeaderTask, Term};
 
 const ROUND_EVERY: Duration = Duration::from_secs(5 * 60);
+/// Most rounds only show that a bucket answers, since stores charge for requests.
+const FULL_ROUND_IN_BUCKET_EVERY: Duration = Duration::from_secs(60 * 60);
 /// A week of WAL is 30 pages of a bucket's listing for each database.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// While the target cannot be used, so that the problem ends soon after its cause.
@@ -26,7 +29,7 @@ impl LeaderTask for TargetWatcher {
     const NAME: &'static str = "the check of the backup target";
 
     async fn lead(&mut self, _: &Term) {
-        let mut due = Instant::now();
+        let (mut due, mut full_due) = (Instant::now(), Instant::now());
         loop {
             next_tick(CHECK_EVERY).await;
             let state = self.0.feed.snapshot();
@@ -35,7 +38,12 @@ impl LeaderTask for TargetWatcher {
             if !is_due || state.feature_level() < level::BACKUP_WRITERS {
                 continue;
             }
-            let note = self.round(&state, row, &founding.cluster).await;
+            let is_routine = row.check.findings == TargetFindings::default() && !row.check.is_due(self.0.feed.now());
+            let is_brief = is_routine && row.target.url.starts_with(S3) && Instant::now() < full_due;
+            if !is_brief {
+                full_due = Instant::now() + FULL_ROUND_IN_BUCKET_EVERY;
+            }
+            let note = self.round(&state, row, &founding.cluster, is_brief).await;
             due = Instant::now() + if is_usable(&note.findings) { ROUND_EVERY } else { RETRY };
             let is_news = note.files_at.is_some() || note.findings != row.check.findings;
             if is_news && let Err(error) = self.0.commit(note).await {
@@ -50,7 +58,7 @@ fn is_usable(findings: &TargetFindings) -> bool {
 }
 
 impl TargetWatcher {
-    async fn round(&self, state: &State, row: &BackupsRow, cluster: &str) -> NoteTargetCheck {
+    async fn round(&self, state: &State, row: &BackupsRow, cluster: &str, is_brief: bool) -> NoteTargetCheck {
         let now = self.0.feed.now();
         let mut note = NoteTargetCheck {
             url: row.target.url.clone(),
@@ -58,7 +66,7 @@ impl TargetWatcher {
             findings: row.check.findings.clone(),
             losses: Default::default(),
         };
-        let checked = timeout(ROUND_TIMEOUT, self.check(state, row, cluster, &mut note)).await;
+        let checked = timeout(ROUND_TIMEOUT, self.check(state, row, cluster, is_brief, &mut note)).await;
         note.findings.error = match checked {
             Ok(checked) => checked.err().map(|error| error.to_string()),
             Err(_) => Some(format!("{} does not respond", row.target.url)),
@@ -72,6 +80,7 @@ impl TargetWatcher {
         state: &State,
         row: &BackupsRow,
         cluster: &str,
+        is_brief: bool,
         note: &mut NoteTargetCheck,
     ) -> Result<(), TargetError> {
         let (copier, url, own, now) = (&self.0, &row.target.url, state.backup_writer(), self.0.feed.now());
@@ -85,6 +94,9 @@ impl TargetWatcher {
         }
         copier.check_place(&Place::Storage(url.clone())).await.map_err(|error| TargetError::local(&error))?;
         target.mark(cluster, own, now).await?;
+        if is_brief {
+            return Ok(());
+        }
         note.findings.unshared = probe::ask(copier.own, &copier.peers.others(), url, &access).await?;
 
         // What a lost predecessor wrote last is recent, too.

@@ -13,6 +13,8 @@ use super::{Found, Target, TargetError};
 
 /// How often a cluster renews its marker. A rescue waits for two of these.
 pub(super) const MARK_EVERY: Duration = Duration::from_secs(30);
+/// How often it looks for a fence while it renews its marker on time. Stores charge for reads.
+pub(super) const READ_FENCE_EVERY: Duration = MARK_EVERY.saturating_mul(5);
 /// A cluster that has written nothing for this long counts as stopped, and not only as restarting.
 pub(super) const SILENCE: Duration = Duration::from_secs(12 * 60);
 

@@ -206,7 +206,7 @@ async fn build_cluster(
 ) -> anyhow::Result<(Client, String)> {
     let (first, progress) = (&machines[0], Progress::start());
     first.remote.install(None, &first.machine, &progress).await?;
-    let fencing = if args.fence { "waiting until the old cluster has been silent for 75 s, then " } else { "" };
+    let fencing = if args.fence { "waiting up to four minutes for the old cluster to fall silent, then " } else { "" };
     progress.now(&format!("{fencing}restoring the controller on {}", first.machine.name));
     let said =
         first.step("restore", request, args.timeout).await.with_context(|| first.machine.unfinished_message())?;
