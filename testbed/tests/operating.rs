@@ -1,5 +1,7 @@
 //! Tasks and faults of the fault test, one at a time, so that each task must succeed. Only the checks judge them.
 
+use std::fs;
+
 use anyhow::Result;
 use pontoon_testbed::lab::Site;
 use pontoon_testbed::scenarios;
@@ -16,6 +18,7 @@ pub const ON_ONE_SERVER: &[Scenario] = scenarios![
     a_password_is_rotated,
     an_image_is_updated,
     a_base_image_is_renewed,
+    a_base_image_of_the_host_wins_over_that_of_a_registry,
     the_only_server_loses_power_after_a_restore
 ];
 pub const WITH_A_HOME: &[Scenario] = scenarios![
@@ -62,6 +65,21 @@ fn an_image_is_updated(world: &World) -> Result<()> {
 
 fn a_base_image_is_renewed(world: &World) -> Result<()> {
     world.operate(Task::Renew)
+}
+
+fn a_base_image_of_the_host_wins_over_that_of_a_registry(world: &World) -> Result<()> {
+    let (lab, source) = (&world.lab, tempfile::tempdir()?);
+    let tag = format!("{}/base:1", world.internet.registry());
+    let import = |origin: &str| format!("echo {origin} >origin; tar -c busybox origin | docker import - {tag}");
+    let (pushed, local) = (import("registry"), import("host"));
+    lab.machines
+        .on(Site::A, &format!("cd $(mktemp -d); cp /usr/bin/busybox .; {pushed}; docker push {tag}; {local}"))?;
+    let steps = r#"RUN ["/busybox", "grep", "host", "/origin"]
+        EXPOSE 8080
+        CMD ["/busybox", "httpd", "-f", "-p", "8080"]"#;
+    fs::write(source.path().join("Dockerfile"), format!("FROM {tag}\n{steps}"))?;
+    lab.ok(&["deploy", &source.path().to_string_lossy(), "--app", "on-a-base", "--yes"])?;
+    lab.ok(&["app", "remove", "on-a-base", "--yes"]).map(drop)
 }
 
 fn a_site_is_drilled(world: &World) -> Result<()> {

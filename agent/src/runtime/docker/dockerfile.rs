@@ -23,7 +23,6 @@ use super::build::{PROXY_VARIABLES, failed, with_causes};
 use super::classic::NeedsBuildKit;
 use super::downloads::{Downloader, Relay};
 use super::image::REPOSITORY;
-use super::image_rights::was_pulled;
 use super::logins::Logins;
 use super::socket::Failure;
 use super::{DockerRuntime, describe, own_image};
@@ -92,13 +91,14 @@ impl DockerRuntime {
     }
 
     /// Whether it is the Dockerfile of `deploy --image`, with a tag that may have moved since this host has pulled it.
-    async fn is_only_pulled_tag(&self, path: &str, text: &str) -> bool {
+    async fn is_only_pulled_tag(&self, path: &str, text: &str, logins: &Logins) -> bool {
         let ["FROM", name] = Vec::from_iter(text.split_whitespace().take(3))[..] else { return false };
         // A compose file has `--pull` for that, as in Docker Compose.
         if name.contains('@') || path == Runtime::COMPOSE_DOCKERFILE {
             return false;
         }
-        self.engine.inspect_image(name).await.is_ok_and(|image| was_pulled(&image, name))
+        let Ok(image) = self.engine.inspect_image(name).await else { return false };
+        super::tags::pulled_digest(&self.engine, &image, name, logins).await.is_some()
     }
 
     /// Returns the id of the image. Docker stops the build if this future is dropped.
@@ -109,7 +109,7 @@ impl DockerRuntime {
             .map_err(|error| format!("cannot read the source: {}", with_causes(&*error)))?;
         let mut parsed = Dockerfile::parse(&text).map_err(|why| format!("{path}, {why}"))?;
         let logins = Logins::parse(job.spec.env.get(BuildSpec::REGISTRY_LOGINS).map(String::as_str))?;
-        let pulls = job.spec.runtime().refresh().is_some() || self.is_only_pulled_tag(path, &text).await;
+        let pulls = job.spec.runtime().refresh().is_some() || self.is_only_pulled_tag(path, &text, &logins).await;
         let recipe = Recipe { path, context, arguments: arguments(&parsed, &job.spec), logins, pulls };
         let in_file = |why| format!("{path}, {why}");
         let known = BTreeMap::from_iter(super::classic::platform_arguments().chain(recipe.arguments.clone()));

@@ -17,7 +17,7 @@ use super::logins::Logins;
 use super::socket::Failure;
 use super::{DockerRuntime, describe, status};
 
-const HUB: &str = "index.docker.io";
+pub(super) const HUB: &str = "index.docker.io";
 
 impl DockerRuntime {
     /// `may_download`: whether an `ONBUILD ADD` of a base image may fetch from the host's network.
@@ -59,7 +59,7 @@ impl DockerRuntime {
     /// accepted for an image, so that later builds work while it is down.
     async fn check_login(&self, name: &str, is_here: bool, logins: &Logins) -> Result<(), Failure> {
         let (repository, login) = (repository(name), logins.for_host(registry(name)));
-        if repository.starts_with("pontoon/") {
+        if is_ours(name) {
             return Ok(());
         }
         let folder = self.settings.caches.join("private");
@@ -88,11 +88,9 @@ fn has_name(image: &ImageInspect, name: &str) -> bool {
     image.repo_tags.iter().chain(&image.repo_digests).flatten().any(|own| repository(own) == repository(name))
 }
 
-/// Unlike an image that somebody has built or loaded on this host. With containerd's image store, those have a digest, too; they are
-/// known only by a name without a registry.
-pub(super) fn was_pulled(image: &ImageInspect, name: &str) -> bool {
-    let has_digest = image.repo_digests.iter().flatten().any(|own| repository(own) == repository(name));
-    has_digest && (image.descriptor.is_none() || registry(name) != HUB)
+/// Whether the image of this name is one of Pontoon's, which no registry has.
+pub(super) fn is_ours(name: &str) -> bool {
+    repository(name).starts_with("pontoon/")
 }
 
 /// Without tag and digest, and as short as Docker shows it.

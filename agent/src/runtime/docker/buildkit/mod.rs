@@ -92,7 +92,8 @@ impl DockerRuntime {
         let own = [
             ("context", session::context_url(id)),
             ("filename", recipe.path.to_owned()),
-            ("image-resolve-mode", if recipe.pulls { "pull" } else { "default" }.to_owned()),
+            // As Docker's client does. With containerd's image store, `default` prefers the registry's image.
+            ("image-resolve-mode", if recipe.pulls { "pull" } else { "local" }.to_owned()),
             // Otherwise all apps of this host would share the cache of a path.
             ("build-arg:BUILDKIT_CACHE_MOUNT_NS", caches::mount_namespace(&self.settings, spec)?),
         ];
