@@ -24,9 +24,12 @@ impl Bucket {
 
     /// MinIO's program, which needs no libraries.
     pub fn program() -> Result<PathBuf> {
-        let folders = std::env::var_os("PATH").unwrap_or_default();
-        let mut found = std::env::split_paths(&folders).map(|folder| folder.join("minio"));
-        found.find(|path| path.is_file()).context("minio is not installed; `make setup` takes it from conda-forge")
+        installed("minio")
+    }
+
+    /// rclone's program, to copy to a machine.
+    pub fn client() -> Result<PathBuf> {
+        Ok(fs::canonicalize(installed("rclone")?)?)
     }
 
     /// It runs for as long as the machines do.
@@ -78,6 +81,12 @@ impl Bucket {
     pub fn folder(&self) -> PathBuf {
         self.folder.path().join("backups/lab")
     }
+}
+
+fn installed(program: &str) -> Result<PathBuf> {
+    let folders = std::env::var_os("PATH").unwrap_or_default();
+    let found = std::env::split_paths(&folders).map(|folder| folder.join(program)).find(|path| path.is_file());
+    found.with_context(|| format!("{program} is not installed; `make setup` takes it from conda-forge"))
 }
 
 fn container(machines: &Machines) -> String {

@@ -30,7 +30,8 @@ fn a_lost_server_comes_back_from_a_bucket() -> Result<()> {
     with_data(&[OLD, NEW], 50, |journey| {
         journey.bad_input_is_refused()?;
         journey.an_interrupted_rescue_loses_less_than_a_minute()?;
-        journey.the_old_server_learns_that_it_was_replaced()
+        journey.the_old_server_learns_that_it_was_replaced()?;
+        journey.a_locked_bucket_outlasts_an_intruder()
     })
 }
 
@@ -160,6 +161,46 @@ impl Journey<'_> {
         let status = format!("pontoon status --context {context} >/root/status 2>&1");
         self.laptop.until(format!("{status}; grep 'has replaced this cluster' /root/status"))?;
         self.servers.replace(OLD)
+    }
+
+    /// With the commands of the manual.
+    fn a_locked_bucket_outlasts_an_intruder(&self) -> Result<()> {
+        let (laptop, endpoint) = (self.laptop, &self.bucket.endpoint);
+        self.create_locked_bucket()?;
+        laptop.ok(back_up_to(&self.bucket).replace(Bucket::URL, "s3://locked/home"))?;
+        self.back_up_data()?;
+        laptop.ok(format!("pontoon backup create; pontoon backup kit >{KIT}"))?;
+        let before_the_attack = laptop.output("date --utc --date '1 second' +%FT%TZ")?;
+        laptop.until(format!("test $(date +%s) -gt $(date --date {before_the_attack} +%s)"))?;
+
+        laptop.copy(Bucket::client()?, "/usr/local/bin/rclone")?;
+        let keys = Bucket::KEYS.map(|(name, value)| format!("{name}={value}")).join(" ");
+        let rclone =
+            format!("{keys} RCLONE_S3_PROVIDER=Other RCLONE_S3_ENV_AUTH=true RCLONE_S3_ENDPOINT={endpoint} rclone");
+        self.servers.machines.power_off(&[NEW])?;
+        laptop.ok(format!("{rclone} delete :s3:locked"))?;
+        laptop.refuses(format!("{rclone} backend cleanup-hidden :s3:locked"), "WORM protected")?;
+        // That has removed the delete markers, which no lock protects.
+        laptop.ok(format!("{rclone} delete :s3:locked"))?;
+        laptop.refuses(self.rescue(KIT, OLD), "there is no backup in s3://locked/home")?;
+
+        let earlier = format!(r#"":s3,version_at='{before_the_attack}':locked/home""#);
+        laptop.ok(format!("{rclone} copy {earlier} :s3:locked/recovered; sed -i s,/home,/recovered, {KIT}"))?;
+        laptop.ok(self.rescue(KIT, OLD))?;
+        self.has_everything(OLD, "apps.test", "")
+    }
+
+    fn create_locked_bucket(&self) -> Result<()> {
+        let retention = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>\
+            <DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule>\
+            </ObjectLockConfiguration>";
+        let [(_, user), (_, secret)] = Bucket::KEYS;
+        let put = format!(
+            "curl -sS --fail-with-body -X PUT --aws-sigv4 aws:amz:us-east-1:s3 --user {user}:{secret} \
+             -H x-amz-content-sha256:UNSIGNED-PAYLOAD {}/locked",
+            self.bucket.endpoint
+        );
+        self.laptop.ok(format!("{put} -H x-amz-bucket-object-lock-enabled:true; {put}?object-lock= -d '{retention}'"))
     }
 
     fn sftp_is_as_good_as_a_bucket(&self) -> Result<()> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::{HeaderValue, Method, Request, StatusCode, Uri};
 use object_store::RetryConfig;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential};
 use object_store::client::{HttpRequestBody, HttpResponse, HttpService as _};
 use object_store::path::Path;
 use object_store::signer::Signer as _;
@@ -23,7 +23,6 @@ const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration
 #[derive(Clone)]
 pub(super) struct Bucket {
     pub(super) store: AmazonS3,
-    region: String,
     transport: Transport,
 }
 
@@ -59,7 +58,9 @@ impl Bucket {
         if name.is_empty() || base_url(&format!("{}/{name}", endpoint.trim_end_matches('/'))).is_none() {
             return Err(format!("{name:?} is not the name of a bucket; write s3://BUCKET/FOLDER"));
         }
-        let transport = Transport::to(&url).map_err(|error| with_causes(&error))?;
+        let credential =
+            AwsCredential { key_id: access_key.clone(), secret_key: secret_key.clone(), token: token.map(Into::into) };
+        let transport = Transport::to(&url, credential, region).map_err(|error| with_causes(&error))?;
         let mut builder = AmazonS3Builder::new()
             .with_endpoint(endpoint)
             .with_bucket_name(name)
@@ -73,7 +74,7 @@ impl Bucket {
             builder = builder.with_token(token);
         }
         let store = builder.build().map_err(|error| with_causes(&error))?;
-        Ok(Self { store, region: region.to_owned(), transport })
+        Ok(Self { store, transport })
     }
 
     /// Deletes a file, which may be gone already, with `DELETE`. The library only sends `DeleteObjects`, which some stores
@@ -116,9 +117,7 @@ impl Bucket {
         url.set_query(None);
         let request = Request::delete(url.as_str()).body(HttpRequestBody::empty());
         let mut request = request.map_err(|error| TargetError::local(&error))?;
-        let credential = self.store.credentials().get_credential().await.map_err(|error| TargetError::local(&error))?;
-        let signed = AwsAuthorizer::new(&credential, "s3", &self.region).try_authorize(&mut request, None);
-        signed.map_err(|error| TargetError::local(&error))?;
+        self.transport.sign(&mut request).map_err(|error| TargetError::local(&error))?;
         self.transport.call(request).await.map_err(|error| TargetError::Unavailable(with_causes(&error)))
     }
 }
@@ -146,6 +145,7 @@ mod tests {
 
     use axum::Router;
     use axum::extract::Request;
+    use md5::{Digest as _, Md5};
     use tokio::net::TcpListener;
 
     use super::*;
@@ -220,6 +220,37 @@ mod tests {
         });
         let stored = bucket.store.put(&"file".into(), "content".into()).await.unwrap();
         assert_eq!(stored.e_tag.as_deref(), Some("7"));
+    }
+
+    /// Answers as S3 does for a bucket with Object Lock and a default retention.
+    async fn locked_bucket(request: Request) -> (StatusCode, [(&'static str, &'static str); 1], &'static str) {
+        let (head, body) = request.into_parts();
+        let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
+        let checksum = data_encoding::BASE64.encode(&Md5::digest(&body));
+        let has_checksum = head.headers.get("content-md5").is_some_and(|given| *given == checksum)
+            && head.headers["authorization"].to_str().unwrap().contains("content-md5;");
+        let (status, body) = match head.method {
+            Method::PUT if !has_checksum => (StatusCode::BAD_REQUEST, "<Message>Content-MD5 is required</Message>"),
+            Method::POST => (StatusCode::OK, "<Result><UploadId>1</UploadId><ETag>1</ETag></Result>"),
+            _ => (StatusCode::OK, ""),
+        };
+        (status, [("etag", "1")], body)
+    }
+
+    #[tokio::test]
+    async fn a_bucket_with_object_lock_takes_files_and_their_parts() {
+        use object_store::{ObjectStoreExt as _, PutPayload};
+
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let bucket = Bucket::open("b", &access(&format!("http://{}", listener.local_addr().unwrap()))).unwrap();
+        pontoon_kit::spawn(axum::serve(listener, Router::new().fallback(locked_bucket)).into_future());
+        let in_pieces = PutPayload::from_iter(["con", "tent"].map(bytes::Bytes::from));
+        for content in ["content".into(), PutPayload::new(), in_pieces.clone()] {
+            bucket.store.put(&"file".into(), content).await.unwrap();
+        }
+        let mut upload = bucket.store.put_multipart(&"large".into()).await.unwrap();
+        upload.put_part(in_pieces).await.unwrap();
+        upload.complete().await.unwrap();
     }
 
     #[tokio::test]
