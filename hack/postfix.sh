@@ -6,13 +6,8 @@
 #                                        Mail stays in FOLDER/queue/incoming: it has no service that delivers.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-home=$(realpath -m "${CARGO_TARGET_DIR:-target}")/postfix
+home=$(hack/unpack.sh postfix postfix)
 export LD_LIBRARY_PATH=$home/usr/lib/postfix
-if [ ! -e "$home/complete" ]; then
-    mkdir -p "$home"
-    (cd "$home" && { apt-get download -qq postfix || { apt-get update -qq && apt-get download -qq postfix; }; } &&
-        dpkg -x postfix_*.deb . && rm postfix_*.deb && touch complete) >&2
-fi
 if ldd "$home/usr/lib/postfix/sbin/smtpd" | grep 'not found' >&2; then
     echo "Postfix needs these libraries; hack/setup.sh --tests installs them" >&2
     exit 1

@@ -6,18 +6,7 @@
 #        hack/rsyslog.sh FOLDER PORT     runs it on 127.0.0.1. It appends to FOLDER/messages: APP|PROCESS|STRUCTURED DATA|TEXT
 set -euo pipefail
 cd "$(dirname "$0")/.."
-home=$(realpath -m "${CARGO_TARGET_DIR:-target}")/rsyslog
-packages=(rsyslog libestr0 libfastjson4)
-if [ ! -e "$home/complete" ]; then
-    mkdir -p "$home"
-    (
-        cd "$home"
-        apt-get download -qq "${packages[@]}" || { apt-get update -qq && apt-get download -qq "${packages[@]}"; }
-        for package in ./*.deb; do dpkg -x "$package" .; done
-        rm ./*.deb
-        touch complete
-    ) >&2
-fi
+home=$(hack/unpack.sh rsyslog rsyslog libestr0 libfastjson4)
 modules=("$home"/usr/lib/*/rsyslog)
 LD_LIBRARY_PATH=$(dirname "${modules[0]}")
 export LD_LIBRARY_PATH

@@ -7,18 +7,7 @@
 #                               `sh FOLDER/serve` then serves SFTP to the connection on its standard input and output.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-home=$(realpath -m "${CARGO_TARGET_DIR:-target}")/sshd
-packages=(openssh-server libwrap0)
-if [ ! -e "$home/complete" ]; then
-    mkdir -p "$home"
-    (
-        cd "$home"
-        apt-get download -qq "${packages[@]}" || { apt-get update -qq && apt-get download -qq "${packages[@]}"; }
-        for package in ./*.deb; do dpkg -x "$package" .; done
-        rm ./*.deb
-        touch complete
-    ) >&2
-fi
+home=$(hack/unpack.sh sshd openssh-server libwrap0)
 [ $# -gt 0 ] || exit 0
 
 cd "$1"
