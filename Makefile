@@ -165,10 +165,11 @@ advisories: ## known flaws of dependencies; fails if their database cannot be re
 
 check: lint rustdoc book ## lint, rustdoc and book; changes no file of the repository
 
-lint: ## formatting, clippy, shellcheck, ruff, actionlint, dependencies, budgets, ansible
+lint: ## formatting, clippy, shellcheck, ruff, actionlint, guides, dependencies, budgets, ansible
 	@hack/setup.sh --checks
 	$(CARGO) fmt --all --check
 	hack/check-scripts.sh
+	python3 -Bm testbed.apps --check-guides
 	$(CARGO) clippy --locked --workspace --all-targets --features pontoon-balancer/fuzzing -- -D warnings
 	hack/check-dependencies.sh
 	$(program)

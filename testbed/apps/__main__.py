@@ -3,6 +3,7 @@
 usage: python3 -Bum testbed.apps [APP…]
        python3 -Bum testbed.apps --generate [APP…]    only makes their sources, and prints the folders
        python3 -Bum testbed.apps --turn NUMBER        prints the app that CI runs for this commit
+       python3 -Bum testbed.apps --check-guides       fails if an app's guide is missing from the manual
 
 PONTOON_BIN          the binary (the debug build)
 PONTOON_APPS_PORT    the first of the cluster's ten ports (free ones)
@@ -27,6 +28,7 @@ from .deployment import create
 from .recipe import generate
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target"))
+GUIDES = Path(__file__).resolve().parents[2] / "docs/frameworks"
 
 
 @dataclass
@@ -71,6 +73,10 @@ def main(arguments: list[str]) -> int:
         case ["--turn", number] if number.isdecimal():
             turns = [name for name, app in APPS.items() if app.in_ci]
             print(turns[int(number) % len(turns)])
+        case ["--check-guides"]:
+            for app in APPS.values():
+                if not (page := GUIDES / f"{app.guide}.md").is_file():
+                    report.failed.append(f"{app.name} has no guide; write {page}")
         case ["--generate", *names] if set(names) <= APPS.keys():
             for name in names or APPS:
                 with report.attempt(name):

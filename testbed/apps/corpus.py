@@ -43,6 +43,8 @@ class App:
     last_line: str = "cleanup finished"
     # Whether it takes less than three minutes on two cores, including images that CI does not build anyway.
     in_ci: bool = True
+    # Its page in docs/frameworks, without `.md`. Variants of one framework share it.
+    guide: str = field(kw_only=True)
 
 
 NODE = Tool("nodejs=24")
@@ -74,14 +76,15 @@ SERVER_CHECKS = (Check.FORM, Check.ROW, Check.OLD_FORM, Check.LAST_REQUEST, Chec
 
 # The generators of Nuxt, Astro, React Router and Spring Boot need more than a package registry, so these apps are ours.
 ROWS = [
-    App("next", NEXT, "app/counter.tsx", NO_HANDLER),
+    App("next", NEXT, "app/counter.tsx", NO_HANDLER, guide="nextjs"),
     App(
         "next-standalone",
         [*NEXT, Replace("next.config.ts", "/* config options here */", 'output: "standalone",')],
         "app/counter.tsx",
         NO_HANDLER,
+        guide="nextjs",
     ),
-    App("nuxt", [Copy("nuxt"), Copy("shared/node", "server/utils"), *WITH_PG], "app/app.vue"),
+    App("nuxt", [Copy("nuxt"), Copy("shared/node", "server/utils"), *WITH_PG], "app/app.vue", guide="nuxt"),
     App(
         "sveltekit",
         [
@@ -95,10 +98,21 @@ ROWS = [
             *WITH_PG,
         ],
         "src/routes/+page.svelte",
+        guide="sveltekit",
     ),
-    App("astro", [Copy("astro"), Copy("shared/node", "src"), *WITH_PG], "src/pages/index.astro", NO_HANDLER),
     App(
-        "react-router", [Copy("react-router"), Copy("shared/node", "app/.server"), *WITH_PG], "app/home.jsx", NO_HANDLER
+        "astro",
+        [Copy("astro"), Copy("shared/node", "src"), *WITH_PG],
+        "src/pages/index.astro",
+        NO_HANDLER,
+        guide="astro",
+    ),
+    App(
+        "react-router",
+        [Copy("react-router"), Copy("shared/node", "app/.server"), *WITH_PG],
+        "app/home.jsx",
+        NO_HANDLER,
+        guide="react-router",
     ),
     App(
         "vite",
@@ -109,6 +123,7 @@ ROWS = [
         ],
         "src/App.tsx",
         dict.fromkeys(SERVER_CHECKS, "it is a static site"),
+        guide="vite",
     ),
     App(
         "nest",
@@ -124,6 +139,7 @@ ROWS = [
         ],
         "src/app.controller.ts",
         UNHASHED,
+        guide="nestjs",
     ),
     App(
         "express",
@@ -131,6 +147,7 @@ ROWS = [
         "server.js",
         UNHASHED,
         has_worker=True,
+        guide="express",
     ),
     App(
         "pnpm-workspace",
@@ -144,6 +161,7 @@ ROWS = [
         ],
         "apps/web/server.js",
         UNHASHED,
+        guide="express",
     ),
     App(
         "yarn",
@@ -160,6 +178,7 @@ ROWS = [
         ],
         "server.js",
         UNHASHED,
+        guide="express",
     ),
     App(
         "bun",
@@ -171,6 +190,7 @@ ROWS = [
         ],
         "src/App.tsx",
         {Check.OLD_ASSETS: "Bun bundles in memory, so no release has them"},
+        guide="bun",
     ),
     App(
         "spring-boot",
@@ -178,6 +198,7 @@ ROWS = [
         "src/main/java/notes/App.java",
         UNHASHED,
         in_ci=False,
+        guide="spring-boot",
     ),
     App(
         "quarkus",
@@ -197,6 +218,7 @@ ROWS = [
         "src/main/java/notes/Notes.java",
         UNHASHED,
         in_ci=False,
+        guide="quarkus",
     ),
     App(
         "war",
@@ -204,15 +226,24 @@ ROWS = [
         "src/main/java/notes/Notes.java",
         UNHASHED,
         in_ci=False,
+        guide="servlets",
     ),
-    App("go-cgo", [Copy("go-cgo"), Copy("shared/style", "public"), *GO_SERVER], "pages.go", UNHASHED, in_ci=False),
-    App("go-front-end", [Copy("go-front-end"), *GO_SERVER, *NPM_LOCK], "ui/main.js", in_ci=False),
+    App(
+        "go-cgo",
+        [Copy("go-cgo"), Copy("shared/style", "public"), *GO_SERVER],
+        "pages.go",
+        UNHASHED,
+        in_ci=False,
+        guide="go",
+    ),
+    App("go-front-end", [Copy("go-front-end"), *GO_SERVER, *NPM_LOCK], "ui/main.js", in_ci=False, guide="go"),
     App(
         "aspnet",
         [Run(DOTNET, "dotnet new web --no-restore --no-update-check"), Copy("aspnet"), Copy("shared/style", "wwwroot")],
         "Program.cs",
         UNHASHED | {Check.ROW: "PostgreSQL's driver is a NuGet package"},
         in_ci=False,
+        guide="aspnet-core",
     ),
     App(
         "django",
@@ -224,8 +255,9 @@ ROWS = [
         ],
         "notes/static/page.js",
         last_line="Shutting down: Master",
+        guide="django",
     ),
-    App("fastapi", [Copy("fastapi"), Copy("shared/style", "static")], "main.py", UNHASHED),
+    App("fastapi", [Copy("fastapi"), Copy("shared/style", "static")], "main.py", UNHASHED, guide="fastapi"),
     App(
         "rails",
         [Run(None, RAILS_NEW), Copy("rails")],
@@ -233,6 +265,7 @@ ROWS = [
         secrets=["SECRET_KEY_BASE"],
         last_line="Gracefully stopping",
         in_ci=False,
+        guide="rails",
     ),
 ]
 APPS = {app.name: app for app in ROWS}
