@@ -24,7 +24,8 @@ fn a_client_gets_from_a_failing_deploy_to_a_live_app() -> Result<()> {
 
     let server = cluster.command(&[])?;
     let output = Command::new("timeout")
-        .args(["200", "node"])
+        .args(["200", "sh", "-ec", r#"PATH=$("$0"); exec node "$@""#])
+        .arg(here.join("../hack/node.sh"))
         .arg(here.join("tests/mcp/agent.cjs"))
         .arg(server.get_program())
         .envs(server.get_envs().filter_map(|(name, value)| Some((name, value?))))

@@ -42,10 +42,11 @@ impl Queue {
 
     fn deploy(&self) -> Result<()> {
         // The lab's machines reach no registry.
-        let pack = r#"cp -r "$0" app; npm install --prefix . --omit optional bullmq@5 ioredis@5
+        let pack = r#"cp -r "$0" app; PATH=$("$1"); npm install --prefix . --omit optional bullmq@5 ioredis@5
             tar -cf app/bullmq.tar node_modules"#;
         let folder = tempfile::tempdir()?;
-        output_of(Command::new("sh").args(["-ec", pack]).arg(app()).current_dir(&folder))?.ok()?;
+        let node = images::in_repository("hack/node.sh");
+        output_of(Command::new("sh").args(["-ec", pack]).args([app(), node]).current_dir(&folder))?.ok()?;
         self.lab.ok(&["app", "create", "queue"])?;
         self.lab.ok(&["db", "create", "valkey", Self::NAME, "--attach", "queue"])?;
         self.lab.ok(&["deploy", &folder.path().join("app").to_string_lossy()])?;
