@@ -15,7 +15,7 @@ const BASE: &str = Internet::BASE;
 const APP: &str = "echo.apps.example.org";
 const ALIAS: &str = "www.example.org";
 const RESOLVERS: [Resolver; 2] = [Resolver::Unbound, Resolver::Bind];
-/// Twice what `docs/guarantees.md` promises, for a busy machine.
+/// Twice the time that `docs/guarantees.md` expects, for a busy machine.
 const FOUND_WITHIN: Duration = Duration::from_secs(90);
 
 fn with_internet(test: impl FnOnce(&Lab, &Internet) -> Result<()>) -> Result<()> {
