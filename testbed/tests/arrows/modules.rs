@@ -68,6 +68,13 @@ const AGENT: &[&[&str]] = &[
     &["tunnels", "neighbours", "session", "retirement", "node", "testing"],
 ];
 
+/// The folders of the agent's `runtime::docker`, lowest first. Each adds methods to `DockerRuntime`, whose calls the
+/// test cannot see.
+const DOCKER: &[&str] = &["engine", "storage", "containers", "network", "images", "servos", "builds"];
+
+/// Where a path leads that no module of a list has.
+const ROOT: &str = "the crate's root";
+
 /// The position of the module that has `path`: the longest that matches. `None` for the crate's root.
 fn position(order: &[&str], path: &[String]) -> Option<usize> {
     let depth = |module: &str| module.split("::").count();
@@ -96,7 +103,7 @@ fn violations(order: &[&str], files: &[(String, String)]) -> Vec<String> {
             let above = match position(order, &used.path) {
                 Some(at) if at <= own => continue,
                 Some(at) => order[at],
-                None => "the crate's root",
+                None => ROOT,
             };
             found.push(format!("{file}:{}: {} must not use {above}, which is above it", used.line, order[own]));
         }
@@ -106,12 +113,20 @@ fn violations(order: &[&str], files: &[(String, String)]) -> Vec<String> {
     found
 }
 
-fn check(folder: &str, layers: &[&[&str]]) {
+/// The sources below `folder`, as [`violations`] takes them.
+fn files_in(folder: &str) -> Vec<(String, String)> {
     let top = root().join(folder);
     let read =
         |path: &Path| (path.strip_prefix(&top).unwrap().display().to_string(), std::fs::read_to_string(path).unwrap());
-    let files: Vec<_> = sources(&top).iter().map(|path| read(path)).collect();
-    let found: Vec<_> = violations(&layers.concat(), &files).iter().map(|line| format!("{folder}/{line}")).collect();
+    sources(&top).iter().map(|path| read(path)).collect()
+}
+
+fn check(folder: &str, layers: &[&[&str]]) {
+    assert_none(folder, &violations(&layers.concat(), &files_in(folder)));
+}
+
+fn assert_none(folder: &str, found: &[String]) {
+    let found: Vec<_> = found.iter().map(|line| format!("{folder}/{line}")).collect();
     assert!(
         found.is_empty(),
         "{}\nMove what both need into a lower module, or change the order in {}.",
@@ -143,6 +158,17 @@ fn modules_of_the_api_use_only_those_below() {
 #[test]
 fn modules_of_the_agent_use_only_those_below() {
     check("agent/src", AGENT);
+}
+
+#[test]
+fn folders_of_the_docker_runtime_use_only_those_below() {
+    let order = Vec::from_iter(DOCKER.iter().map(|folder| format!("runtime::docker::{folder}")));
+    let mut files = files_in("agent/src");
+    files.retain(|(file, _)| file.starts_with("runtime/docker/") && file != "runtime/docker/mod.rs");
+    let mut found = violations(&Vec::from_iter(order.iter().map(String::as_str)), &files);
+    // What they use outside these folders is checked with `AGENT`.
+    found.retain(|violation| !violation.contains(ROOT));
+    assert_none("agent/src", &found);
 }
 
 /// The violations of a small crate in which `file` has `text`.

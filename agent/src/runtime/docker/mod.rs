@@ -1,91 +1,52 @@
 //! The Docker runtime: servos run in containers. Only this module uses bollard.
+//!
+//! This file has the runtime's state, and passes each call of [`Runtime`] to the folder whose job it is. `servos` and
+//! `builds` do the work, on top of `images`, `network`, `containers`, `storage` and `engine`.
 
-mod admission;
-mod base_image;
-mod build;
-mod buildkit;
-mod bundle;
-pub(crate) mod caches;
-mod classic;
-mod dockerfile;
-mod downloads;
-mod events;
-mod export;
-mod files;
-mod gate;
-mod host_access;
-mod image;
-mod image_builder;
-mod image_rights;
-mod insides;
-mod kill_switch;
-mod labels;
-mod layer_store;
-mod log_gaps;
-mod logins;
-mod logs;
-#[cfg(test)]
-mod mock;
-mod mounts;
-mod names;
+mod builds;
+mod containers;
+mod engine;
+mod images;
 mod network;
-mod options;
-mod own_image;
-mod own_networks;
-mod pause;
-mod pulled;
-mod renewal;
-mod servo;
-mod session;
-mod socket;
+mod servos;
 mod storage;
-mod tags;
-mod trial;
-mod usage;
-mod volumes;
-mod walls;
 
 use std::collections::HashMap;
-use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use bollard::Docker;
 use bollard::errors::Error as EngineError;
-use bollard::models::SystemInfo;
-use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
 use pontoon_model::{
     Digest, HostName, ImageFacts, MEMORY_CGROUP_OFF, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp,
 };
 use pontoon_proto::LogLine;
-use tokio::net::UnixStream;
 use tokio::sync::{mpsc, watch};
 
 use super::set_aside::Shelf;
 use super::{
     BuildJob, DiskSpace, Endpoint, Entered, Entry, Found, Insides, Launch, Runtime, RuntimeError, RuntimeEvent, Used,
 };
+use builds::{bundle, export};
+use containers::limits::SupportedLimits;
+use containers::{labels, log_gaps, logs};
+use engine::connect::{address, open};
+use engine::{describe, status};
+use images::{base_image, image, image_builder, logins, pulled};
+use network::{bridge, own_networks, walls};
+use servos::{events, gate, insides, names, pause};
+pub(crate) use storage::caches;
+use storage::folders;
 
-/// The API version of Docker 20.10, the oldest supported version.
-const OLDEST_API: ClientVersion = ClientVersion { major_version: 1, minor_version: 41 };
-/// Loading a large image may take minutes.
-const CALL_TIMEOUT: Duration = Duration::from_secs(300);
-/// The timeout of the first requests, which Docker answers quickly unless it hangs.
-const PING_TIMEOUT: Duration = Duration::from_secs(5);
-/// The socket of Docker unless DOCKER_HOST is set.
-const SOCKET: &str = "/var/run/docker.sock";
 /// The port that servos listen on in their container, unless their own image exposes another.
 const INSIDE_PORT: u16 = 8080;
 /// The user that runs servos and builds: neither root nor an existing user of the host. Images of apps have their own.
 const USER: &str = "10001:10001";
 /// The number of that user and of its group.
 pub(crate) const UID: u32 = 10_001;
-/// The period of CPU limits in microseconds: Docker's default.
-const CPU_PERIOD: u32 = 100_000;
-/// A quarter of the default, since servos have priority.
-const BUILD_CPU_SHARES: u32 = 256;
 
 /// Settings of the Docker runtime.
 #[derive(Debug, Clone)]
@@ -137,25 +98,6 @@ pub struct DockerRuntime {
     limits: SupportedLimits,
 }
 
-/// The limits that Docker can enforce, which depend on the kernel.
-#[derive(Debug, Clone, Copy)]
-struct SupportedLimits {
-    /// Whether memory limits work. If not, Docker ignores them.
-    memory: bool,
-    /// The largest CPU limit in cores, as Docker rejects higher ones; `None` if the kernel does not support CPU limits.
-    cores: Option<u32>,
-}
-
-impl SupportedLimits {
-    fn of(info: &SystemInfo) -> Self {
-        let cores = info.ncpu.and_then(|count| u32::try_from(count).ok()).filter(|count| *count > 0).unwrap_or(1);
-        Self {
-            memory: info.memory_limit != Some(false),
-            cores: (info.cpu_cfs_quota != Some(false) && info.cpu_cfs_period != Some(false)).then_some(cores),
-        }
-    }
-}
-
 impl DockerRuntime {
     /// Connects to Docker and creates the network for servos.
     pub async fn connect(settings: DockerSettings) -> Result<Self, RuntimeError> {
@@ -164,7 +106,7 @@ impl DockerRuntime {
         if !limits.memory {
             tracing::warn!("the memory limits of servos are not enforced: {MEMORY_CGROUP_OFF}");
         }
-        let network = network::ensure(&engine, &settings).await?;
+        let network = bridge::ensure(&engine, &settings).await?;
         let image_builder = image_builder::ImageBuilder::new(settings.image_builder.clone());
         Ok(Self {
             engine,
@@ -203,7 +145,7 @@ impl DockerRuntime {
 
     /// Creates the network again if somebody has removed it.
     async fn renew_network(&self) -> Result<(), RuntimeError> {
-        let network = network::ensure(&self.engine, &self.settings).await?;
+        let network = bridge::ensure(&self.engine, &self.settings).await?;
         *self.network.lock().unwrap_or_else(PoisonError::into_inner) = network;
         Ok(())
     }
@@ -217,101 +159,6 @@ impl DockerRuntime {
         let mut filter = self.label_filter();
         filter.entry("label").or_default().push(labels::SERVO.into());
         filter
-    }
-}
-
-fn address() -> Result<String, RuntimeError> {
-    let host = std::env::var("DOCKER_HOST").unwrap_or_else(|_| format!("unix://{SOCKET}"));
-    host.strip_prefix("unix://").map(str::to_owned).ok_or_else(|| {
-        RuntimeError::Unusable(format!(
-            "DOCKER_HOST is {host}, but servos need Docker on this machine: unset it, or set it to unix://PATH"
-        ))
-    })
-}
-
-/// Connects to the socket of Docker, negotiates the API version and checks whether this Docker is supported.
-async fn open(path: &str) -> Result<(Docker, SystemInfo), RuntimeError> {
-    UnixStream::connect(path).await.map_err(|error| RuntimeError::Unusable(connect_error(path, &error)))?;
-    let engine = Docker::connect_with_unix(path, CALL_TIMEOUT.as_secs(), API_DEFAULT_VERSION).map_err(unreachable)?;
-    let negotiation = async {
-        let engine = engine.negotiate_version().await?;
-        let version = engine.version().await?;
-        Ok((engine, version))
-    };
-    let (engine, version) = match tokio::time::timeout(PING_TIMEOUT, negotiation).await {
-        Ok(result) => result.map_err(unreachable)?,
-        Err(_) => {
-            return Err(RuntimeError::Unusable(format!(
-                "Docker did not answer on {path} within {} s; see `docker info` and `journalctl -u docker`",
-                PING_TIMEOUT.as_secs()
-            )));
-        }
-    };
-    if engine.client_version() < OLDEST_API {
-        let version = version.version.unwrap_or_default();
-        return Err(RuntimeError::Unusable(format!("Docker {version} is too old: install Docker 20.10 or later")));
-    }
-    let info = engine.info().await.map_err(unreachable)?;
-    if info.security_options.iter().flatten().any(|option| option == "name=rootless") {
-        return Err(RuntimeError::Unusable(format!(
-            "the Docker engine on {path} is rootless, which is not supported, as its containers cannot be reached from the \
-             host: start the system-wide Docker with `sudo systemctl start docker` and unset DOCKER_HOST"
-        )));
-    }
-    Ok((engine, info))
-}
-
-/// Explains why Docker cannot be reached, and how to fix it.
-fn connect_error(path: &str, error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::NotFound => format!(
-            "Docker is not running on this machine ({path} does not exist): install Docker 20.10 or later, or start it with \
-             `sudo systemctl start docker`"
-        ),
-        io::ErrorKind::ConnectionRefused => {
-            format!("Docker is not running (nothing listens on {path}): start it with `sudo systemctl start docker`")
-        }
-        io::ErrorKind::PermissionDenied => format!(
-            "this user is not allowed to use Docker ({path}: permission denied): add it to the group docker with \
-             `sudo usermod -aG docker $USER`, then run `newgrp docker` or log in again"
-        ),
-        _ => format!("cannot connect to Docker on {path}: {error}"),
-    }
-}
-
-fn unreachable(error: EngineError) -> RuntimeError {
-    let why = describe(&error);
-    match status(&error) {
-        Some(_) => RuntimeError::Refused(why),
-        None => RuntimeError::Unreachable { runtime: RuntimeKind::Docker, why },
-    }
-}
-
-/// The error message of Docker, without the text that the client library adds.
-fn describe(error: &EngineError) -> String {
-    match error {
-        EngineError::DockerResponseServerError { message, .. } if message.contains("No chain/target/match") => {
-            format!("{message}; if the firewall was reloaded, `sudo systemctl restart docker` restores Docker's rules")
-        }
-        EngineError::DockerResponseServerError { message, .. } => message.clone(),
-        EngineError::DockerStreamError { error } => error.clone(),
-        other => {
-            let mut text = other.to_string();
-            let mut source = std::error::Error::source(other);
-            while let Some(error) = source {
-                text.push_str(&format!(": {error}"));
-                source = error.source();
-            }
-            text
-        }
-    }
-}
-
-/// The HTTP status of an error response.
-fn status(error: &EngineError) -> Option<u16> {
-    match error {
-        EngineError::DockerResponseServerError { status_code, .. } => Some(*status_code),
-        _ => None,
     }
 }
 
@@ -434,7 +281,7 @@ impl Runtime for DockerRuntime {
     }
 
     fn gateway(&self) -> BoxFuture<'_, Option<std::net::IpAddr>> {
-        Box::pin(async { network::gateway(&self.engine, &self.network()).await })
+        Box::pin(async { bridge::gateway(&self.engine, &self.network()).await })
     }
 
     fn endpoints(&self) -> watch::Receiver<Arc<[Endpoint]>> {
@@ -499,79 +346,18 @@ impl Runtime for DockerRuntime {
         Box::pin(async move {
             self.remove_unused_networks().await?;
             self.remove_walls().await;
-            network::leave(&self.engine, &self.settings).await?;
+            bridge::leave(&self.engine, &self.settings).await?;
             if caches { caches::remove_all(&self.engine, &self.settings).await } else { Ok(()) }
         })
     }
 
     fn storage(&self) -> BoxFuture<'_, Vec<PathBuf>> {
         Box::pin(async {
-            storage::folders(&self.engine.info().await.unwrap_or_default(), storage::CONTAINERD_CONFIG.as_ref())
+            folders::folders(&self.engine.info().await.unwrap_or_default(), folders::CONTAINERD_CONFIG.as_ref())
         })
     }
 
     fn foreign_memory(&self) -> BoxFuture<'_, Result<MemoryBytes, RuntimeError>> {
         Box::pin(self.used_by_others())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::mock::MockEngine;
-    use super::*;
-
-    #[test]
-    fn connection_errors_say_how_to_fix_them() {
-        for (kind, advice) in [
-            (io::ErrorKind::NotFound, "install Docker 20.10"),
-            (io::ErrorKind::ConnectionRefused, "systemctl start docker"),
-            (io::ErrorKind::PermissionDenied, "newgrp docker"),
-        ] {
-            let why = connect_error("/run/docker.sock", &kind.into());
-            assert!(why.contains(advice) && why.contains("/run/docker.sock"), "{why}");
-        }
-    }
-
-    fn engine(version: &'static str, api: &'static str, info: Value) -> MockEngine {
-        MockEngine::start(move |_, path| match path {
-            "/version" => (200, json!({ "Version": version, "ApiVersion": api })),
-            "/info" => (200, info.clone()),
-            _ => (404, json!({ "message": "page not found" })),
-        })
-    }
-
-    #[tokio::test]
-    async fn old_docker_versions_are_refused() {
-        let old = engine("19.03.15", "1.40", json!({}));
-        let why = open(&old.socket()).await.unwrap_err().to_string();
-        assert_eq!(why, "Docker 19.03.15 is too old: install Docker 20.10 or later");
-        open(&engine("20.10.24", "1.41", json!({})).socket()).await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn rootless_docker_is_refused() {
-        let rootless =
-            engine("26.1.5", "1.45", json!({ "SecurityOptions": ["name=seccomp,profile=builtin", "name=rootless"] }));
-        let why = open(&rootless.socket()).await.unwrap_err().to_string();
-        assert!(why.contains("is rootless") && why.contains("unset DOCKER_HOST"), "{why}");
-    }
-
-    #[tokio::test]
-    async fn only_supported_limits_are_set() {
-        let size = pontoon_model::Size { memory: MemoryBytes::mib(64), cpu: pontoon_model::CpuMillis(4000) };
-        for (info, memory, cpus) in [
-            (
-                json!({ "NCPU": 2, "MemoryLimit": true, "CpuCfsPeriod": true, "CpuCfsQuota": true }),
-                true,
-                Some(2_000_000_000),
-            ),
-            (json!({ "NCPU": 2, "MemoryLimit": false, "CpuCfsPeriod": true, "CpuCfsQuota": false }), false, None),
-        ] {
-            let (_, reported) = open(&engine("28.5.1", "1.51", info.clone()).socket()).await.unwrap();
-            let supported = SupportedLimits::of(&reported);
-            assert_eq!((supported.memory, servo::limits(size, supported).nano_cpus), (memory, cpus), "{info}");
-        }
     }
 }

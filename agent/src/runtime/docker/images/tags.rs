@@ -1,0 +1,92 @@
+//! The digests that tags point to. Docker asks the registries, so its proxies, mirrors and certificates apply.
+
+use bollard::Docker;
+use bollard::auth::DockerCredentials;
+use bollard::models::ImageInspect;
+use pontoon_model::ImageTag;
+
+use super::image_rights::{HUB, is_ours, registry, repository};
+use super::logins::Logins;
+use crate::runtime::docker::DockerRuntime;
+use crate::runtime::docker::engine::describe;
+
+/// In bytes. `sha512:` and its digits fit.
+const LONGEST_DIGEST: usize = 140;
+
+impl DockerRuntime {
+    pub(in crate::runtime::docker) async fn digest_in_registry(
+        &self,
+        name: &str,
+        logins: &Logins,
+    ) -> Result<String, String> {
+        ask_registry(&self.engine, name, logins).await
+    }
+
+    /// The image that a build is about to get; `None` for one that was made on this host. If the tag moves before the pull, that only
+    /// causes one needless update.
+    pub(in crate::runtime::docker) async fn tag_for_build(
+        &self,
+        name: &str,
+        pulls: bool,
+        logins: &Logins,
+    ) -> Option<ImageTag> {
+        let digest = match self.engine.inspect_image(name).await {
+            Ok(image) if !pulls => Some(pulled_digest(&self.engine, &image, name, logins).await?),
+            _ => self.digest_in_registry(name, logins).await.ok(),
+        };
+        Some(ImageTag { name: name.to_owned(), digest })
+    }
+}
+
+async fn ask_registry(engine: &Docker, name: &str, logins: &Logins) -> Result<String, String> {
+    let credentials = logins.for_host(registry(name)).cloned().map(|login| DockerCredentials {
+        username: Some(login.username),
+        password: Some(login.password),
+        ..DockerCredentials::default()
+    });
+    let found = engine.inspect_registry_image(name, credentials).await.map_err(|error| describe(&error))?;
+    let digest = found.descriptor.digest.filter(|digest| digest.len() <= LONGEST_DIGEST);
+    digest.ok_or_else(|| "the registry's answer has no digest".to_owned())
+}
+
+/// The digest with which `image` was pulled as `name`; `None` if somebody has built or loaded it on this host.
+pub(in crate::runtime::docker) async fn pulled_digest(
+    engine: &Docker,
+    image: &ImageInspect,
+    name: &str,
+    logins: &Logins,
+) -> Option<String> {
+    let pinned = image.repo_digests.iter().flatten().rfind(|own| repository(own) == repository(name))?;
+    // With containerd's image store, every image has a digest. A name without a registry may then be either.
+    let is_unclear = image.descriptor.is_some() && registry(name) == HUB;
+    if is_unclear && (is_ours(name) || ask_registry(engine, pinned, logins).await.is_err()) {
+        return None;
+    }
+    Some(pinned.split_once('@')?.1.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::runtime::docker::engine::mock::MockEngine;
+
+    #[tokio::test]
+    async fn with_the_image_store_of_containerd_only_the_registry_knows_whether_an_image_was_pulled() {
+        let engine = MockEngine::start(|_, path| match path.ends_with("@sha256:ab/json") {
+            true => (200, json!({ "Descriptor": { "digest": "sha256:ab" }, "Platforms": [] })),
+            false => (404, json!({ "message": "manifest unknown" })),
+        });
+        let pulled = async |pinned: &str, has_descriptor: bool| {
+            let image = json!({ "RepoDigests": [pinned], "Descriptor": has_descriptor.then(|| json!({})) });
+            let (image, logins) = (serde_json::from_value(image).unwrap(), Logins::parse(None).unwrap());
+            pulled_digest(&engine.client(), &image, repository(pinned), &logins).await
+        };
+        assert_eq!(pulled("ghost@sha256:ab", true).await.as_deref(), Some("sha256:ab"));
+        assert_eq!(pulled("ghost@sha256:cd", true).await, None);
+        assert_eq!(pulled("pontoon/base@sha256:ab", true).await, None);
+        assert_eq!(pulled("ghost@sha256:cd", false).await.as_deref(), Some("sha256:cd"));
+        assert_eq!(pulled("registry.example/ghost@sha256:cd", true).await.as_deref(), Some("sha256:cd"));
+    }
+}
