@@ -15,41 +15,14 @@ use zip::read::{Config, ZipFile};
 use zip::unstable::read::ZipIterable;
 use zip::{System, ZipReadOptions};
 
+use super::error::SourceError;
 use super::inspect::excess;
 use super::path::inside;
-use super::{Detected, History, Inspection, SourceError, detect, examine, inspect_file};
 
 /// The folder with Finder's own data about the files in a zip.
 const FINDER: &str = "__MACOSX/";
 /// How much of a link's target is read, in bytes: more than is accepted.
 const MAX_TARGET: u64 = 4096;
-
-/// An uploaded source.
-#[derive(Debug)]
-pub struct Prepared {
-    pub inspection: Inspection,
-    pub detected: Detected,
-    /// What to store instead of the upload, if that has another form.
-    pub converted: Option<NamedTempFile>,
-    /// The folder that was around all files.
-    pub top_folder: Option<String>,
-}
-
-/// Converts, inspects and detects the source in `upload`.
-pub fn prepare(upload: &Path, history: &History) -> Result<Prepared, SourceError> {
-    let converted = convert(upload)?;
-    let archive = converted.as_ref().map_or(upload, |file| file.path());
-    let inspection = inspect_file(archive)?;
-    let detected = detect(&inspection, history);
-    // Archives of GitHub have such a folder. But `public/index.html` alone is a site.
-    let Some(folder) = inspection.only_folder().filter(|_| detected.is_err()) else {
-        return Ok(Prepared { detected: detected?, inspection, converted, top_folder: None });
-    };
-    let unwrapped = write_beside(upload, "tar.gz", |output| leave_out_folder(archive, output))?;
-    let top_folder = Some(folder.to_owned());
-    let (inspection, detected) = examine(unwrapped.path(), history)?;
-    Ok(Prepared { inspection, detected, converted: Some(unwrapped), top_folder })
-}
 
 /// Converts a zip, tar or tar.zst to a tar.gz. `None` for anything else, which is a tar.gz or will be refused as none.
 pub(crate) fn convert(upload: &Path) -> Result<Option<NamedTempFile>, SourceError> {
@@ -67,6 +40,11 @@ pub(crate) fn convert(upload: &Path) -> Result<Option<NamedTempFile>, SourceErro
         _ => return Ok(None),
     };
     converted.map(Some)
+}
+
+/// A copy of the tar.gz `archive` without the folder that is around all its files. It is written beside `upload`.
+pub(crate) fn without_top_folder(upload: &Path, archive: &Path) -> Result<NamedTempFile, SourceError> {
+    write_beside(upload, "tar.gz", |output| leave_out_folder(archive, output))
 }
 
 fn open(path: &Path) -> io::Result<BufReader<File>> {

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use pontoon_api::manifest::Manifest;
 use pontoon_model::{DatabaseVariables, Runtime};
 
-use crate::{Inspection, java, ruby};
+use crate::inspect::Inspection;
+use crate::inspect::read_files::GRADLE;
+use crate::{java, ruby};
 
 pub(crate) fn variables(files: &Inspection, manifest: &Manifest) -> BTreeSet<DatabaseVariables> {
     // A compose file says what its services get, and a database server would take `PGHOST` for its own address.
@@ -13,7 +15,7 @@ pub(crate) fn variables(files: &Inspection, manifest: &Manifest) -> BTreeSet<Dat
         return BTreeSet::new();
     }
     let mentions = |file: &str, text: &str| files.text(file).is_some_and(|all| all.contains(text));
-    let is_spring = java::GRADLE.into_iter().chain(["pom.xml"]).any(|file| mentions(file, "org.springframework.boot"));
+    let is_spring = GRADLE.into_iter().chain(["pom.xml"]).any(|file| mentions(file, "org.springframework.boot"));
     let mut all = BTreeSet::from([DatabaseVariables::Libpq]);
     all.extend(files.has_file("artisan").then_some(DatabaseVariables::Laravel));
     all.extend(is_spring.then_some(DatabaseVariables::Spring));

@@ -5,18 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use pontoon_api::builds::runtimes::{self, Chosen, Known};
 use pontoon_api::manifest::{Manifest, check_packages};
 use pontoon_model::{
-    AppName, DatabaseVariables, HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime,
-    Setting, SettingKey, SettingOrigin, StoredSettings,
+    DatabaseVariables, HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime, Setting,
+    SettingKey, SettingOrigin, StoredSettings,
 };
 
+use super::error::SourceError;
 use super::evidence::Evidence;
+use super::history::History;
 use super::inspect::Inspection;
-use super::languages::{self, Rules};
+use super::note::Note;
 use super::plan::{self, Plan};
 use super::platforms::{self, Import};
+use super::rules::Rules;
 use super::schedule::Schedule;
 use super::{
-    Note, SourceError, database, java, locks, node, own_image, pitfalls, procfile, ruby, steps, stored, versions, web,
+    database, java, languages, locks, node, own_image, pitfalls, procfile, ruby, steps, stored, versions, web,
 };
 
 /// What was detected in a source.
@@ -46,34 +49,6 @@ pub struct Detected {
     pub plan: Plan,
     /// As [`ReleaseSettings::effective`].
     pub effective: BTreeMap<SettingKey, Setting>,
-}
-
-/// What detection needs to know about the app's earlier releases.
-#[derive(Debug, Clone, Default)]
-pub struct History {
-    /// What the last release was built with.
-    pub runtime: Option<Runtime>,
-    /// `None` if no release is live.
-    pub live_has_web: Option<bool>,
-    /// Whether it keeps the behaviour of versions that knew neither the files nor the build hooks of other platforms.
-    pub ignores_platform_files: bool,
-    /// For the commands in notes.
-    pub app: Option<AppName>,
-    pub stored: StoredSettings,
-    /// The names of those that it has.
-    pub variables: BTreeSet<String>,
-    /// The commands of the cron jobs that were set for it outside of its source.
-    pub jobs: Vec<String>,
-    /// Whether it keeps the behaviour of version 1.0, which had no defaults for frameworks and pruned less.
-    pub keeps_former_defaults: bool,
-    /// Whether agents of version 1.0 may have to build or run it.
-    pub is_below_level_7: bool,
-    /// That of its `web`, if somebody has scaled that.
-    pub memory: Option<MemoryBytes>,
-    /// What the largest host and its project's quota allow.
-    pub most_memory: Option<MemoryBytes>,
-    /// In Unix milliseconds. Without it, no end of life is named.
-    pub now: Option<u64>,
 }
 
 /// Detects runtime and commands. The precedence is that of [`SettingOrigin`].
@@ -108,7 +83,7 @@ struct Processes {
     commands: procfile::Commands,
     /// The files that they come from.
     because: Vec<Evidence>,
-    /// Of the detected `web`, as in [`languages::Web`].
+    /// Of the detected `web`, as in [`crate::rules::Web`].
     is_site: bool,
     build: Vec<(&'static str, String)>,
 }

@@ -2,23 +2,20 @@
 
 use pontoon_api::manifest::Manifest;
 
-use crate::languages::{Rules, Web};
-use crate::plan::quoted;
+use crate::error::SourceError;
+use crate::inspect::Inspection;
+use crate::inspect::read_files::{DOTNET_PROPERTIES, is_dotnet_project};
+use crate::note::listed;
+use crate::rules::{Rules, Web};
+use crate::shell::quoted;
 use crate::versions::Wanted;
-use crate::{Inspection, SourceError, listed, xml};
+use crate::xml;
 
 pub(super) const RULES: Rules =
     Rules { language: "dotnet", manifests: &["*.csproj", "*.fsproj", "*.sln", "*.slnx"], files: &[], version, web };
 
-/// Has the properties of all projects.
-pub(super) const SHARED: &str = "Directory.Build.props";
-
-pub(super) fn is_project(path: &str) -> bool {
-    path.ends_with(".csproj") || path.ends_with(".fsproj")
-}
-
 fn projects(files: &Inspection) -> impl Iterator<Item = (&str, &str)> {
-    files.texts().filter(|(path, _)| is_project(path))
+    files.texts().filter(|(path, _)| is_dotnet_project(path))
 }
 
 pub(super) fn web_projects(files: &Inspection) -> Vec<(&str, &str)> {
@@ -43,7 +40,8 @@ fn project(files: &Inspection) -> Result<(&str, &str), SourceError> {
 
 fn version(files: &Inspection) -> Option<Wanted> {
     let texts = web_projects(files).into_iter().chain(projects(files)).map(|(_, text)| text);
-    let target = texts.chain(files.text(SHARED)).find_map(|text| xml::values(text, "TargetFramework").pop())?;
+    let target =
+        texts.chain(files.text(DOTNET_PROPERTIES)).find_map(|text| xml::values(text, "TargetFramework").pop())?;
     Some(Wanted::new(target.strip_prefix("net")?, "TargetFramework of the project"))
 }
 

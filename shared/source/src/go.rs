@@ -6,11 +6,11 @@ use std::path::Path;
 use pontoon_api::builds::runtimes;
 use pontoon_api::manifest::Manifest;
 
-use super::SourceError;
+use super::error::SourceError;
 use super::inspect::Inspection;
-use super::languages::{Rules, Web};
+use super::path::normalized;
 use super::program;
-use super::site::normalized;
+use super::rules::{Rules, Web};
 use super::versions::Wanted;
 
 pub(super) const RULES: Rules = Rules { language: "go", manifests: &["go.mod", "go.work"], files: &[], version, web };
@@ -69,21 +69,6 @@ pub(super) fn programs(files: &Inspection) -> Vec<String> {
     folders(files).iter().map(|folder| name_of(files, folder).to_owned()).collect()
 }
 
-/// The paths that the file embeds, from the top of the source and up to their first wildcard.
-pub(super) fn embedded<'a>(path: &'a str, code: &'a str) -> impl Iterator<Item = String> + 'a {
-    let is_compiled = !path.ends_with("_test.go") && !path.starts_with("vendor/");
-    let lines = code.lines().filter_map(move |line| line.trim().strip_prefix("//go:embed ").filter(|_| is_compiled));
-    lines.flat_map(str::split_whitespace).map(move |pattern| {
-        let fixed = pattern
-            .trim_matches('"')
-            .trim_start_matches("all:")
-            .split('/')
-            .take_while(|part| !part.contains(['*', '?', '[']));
-        let folder = path.split('/').take(path.matches('/').count());
-        Vec::from_iter(folder.chain(fixed)).join("/")
-    })
-}
-
 /// The folders of the programs that are compiled.
 fn folders(files: &Inspection) -> BTreeSet<&str> {
     let programs = files.texts().filter(|(path, _)| path.ends_with(".go"));
@@ -121,33 +106,6 @@ fn directive<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let mut lines = text.lines().map(str::split_whitespace);
     let value = lines.find_map(|mut words| (words.next() == Some(name)).then(|| words.next())?)?;
     Some(value.trim_matches(['"', '`']))
-}
-
-/// Whether a file belongs to a program: it says `package main`, and is not left out by a line such as `//go:build ignore`.
-pub(super) fn is_program(path: &str, code: &str) -> bool {
-    let mut parts = path.split('/');
-    let is_ignored = |part: &str| part.starts_with(['.', '_']) || part == "vendor" || part == "testdata";
-    if path.ends_with("_test.go") || parts.any(is_ignored) {
-        return false;
-    }
-    let needs_tag = |constraint: &str| {
-        let constraint = constraint.lines().next().unwrap_or_default().trim();
-        constraint.chars().all(char::is_alphanumeric) && !["linux", "unix"].contains(&constraint)
-    };
-    let mut rest = code.trim_start();
-    loop {
-        let constraint = rest.strip_prefix("//go:build ").or_else(|| rest.strip_prefix("// +build "));
-        let comment_end = match rest {
-            _ if constraint.is_some_and(needs_tag) => return false,
-            _ if rest.starts_with("//") => "\n",
-            _ if rest.starts_with("/*") => "*/",
-            _ => break,
-        };
-        let Some((_, after)) = rest.split_once(comment_end) else { return false };
-        rest = after.trim_start();
-    }
-    let name = rest.strip_prefix("package").unwrap_or_default().trim_start();
-    name.strip_prefix("main").is_some_and(|rest| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_'))
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@ use std::path::Path;
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
-pub(crate) use docker::pack_in_scope;
 pub use docker::{DockerRules, Scope};
 
 /// Ignore rules in addition to `.gitignore`. They take precedence, so that `!NAME` includes a file that git ignores.
@@ -39,7 +38,7 @@ fn docker_rule(line: &str) -> Option<String> {
     (!pattern.is_empty() && !line.starts_with('#')).then(|| format!("{not}/{pattern}"))
 }
 
-fn is_read_by_builds(path: &Path) -> bool {
+pub(crate) fn is_read_by_builds(path: &Path) -> bool {
     path.file_name().is_some_and(|name| READ_BY_BUILDS.iter().any(|read| name.eq_ignore_ascii_case(read)))
 }
 

@@ -1,19 +1,23 @@
 //! Reads an uploaded tar.gz once, in little memory, and refuses what must not be unpacked.
 
+pub(crate) mod go;
 mod limited;
+pub(crate) mod read_files;
+pub(crate) mod saved_image;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, BufRead, Read};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::Path;
 
 use pontoon_api::builds::source::{MAX_ENTRIES, MAX_IMAGE_UNPACKED, MAX_TEXT, MAX_UNPACKED};
-use pontoon_api::manifest::is_dockerfile;
 use pontoon_kit::text;
 use pontoon_model::MemoryBytes;
 use tar::{Archive, Entry, EntryType};
 
+use super::error::SourceError;
 use super::path::{inside, link_stays_inside};
-use super::python::MODULES;
-use super::{SourceError, go, java, own_image, platforms};
+use read_files::{ENV_EXAMPLES, WHOLE, is_platform_file, is_read, may_be_build_script};
 
 pub(crate) use limited::excess;
 
@@ -147,7 +151,7 @@ impl Inspection {
 
     /// Makes this the source as it would be with this `pontoon.toml`, and without the files of other platforms.
     pub fn replace_settings(&mut self, manifest: &str) {
-        self.texts.retain(|path, _| !platforms::is_platform_file(path));
+        self.texts.retain(|path, _| !is_platform_file(path));
         self.texts.insert("pontoon.toml".into(), manifest.into());
     }
 
@@ -195,7 +199,7 @@ impl Inspection {
         let text = match path.ends_with(".go") {
             true if go::is_program(path, text) => "",
             true => return,
-            false if own_image::may_be_config(path) => match own_image::architecture_in(text) {
+            false if saved_image::may_be_config(path) => match saved_image::architecture_in(text) {
                 Some(architecture) => architecture,
                 None => return,
             },
@@ -237,117 +241,19 @@ impl Inspection {
     }
 }
 
-/// Whether requirements.txt may include this file: `requirements-dev.txt`, `requirements/live.txt`.
-fn is_requirements(path: &str) -> bool {
-    let is_named_so = path.starts_with("requirements-") || path.starts_with("requirements/");
-    is_named_so && path.ends_with(".txt") && path.matches('/').count() < 2
-}
-
-/// Files that are read because they may tell the app's language, its version or how it starts. Of long ones the beginning is
-/// enough.
-const READ: [&str; 45] = [
-    ".flaskenv",
-    "mix.exs",
-    "prisma/schema.prisma",
-    "astro.config.mjs",
-    "astro.config.ts",
-    "config.py",
-    "config/environments/production.rb",
-    "config/prod.exs",
-    "config/runtime.exs",
-    "index.js",
-    "server.js",
-    "settings.py",
-    "svelte.config.js",
-    ".node-version",
-    ".nvmrc",
-    ".python-version",
-    ".ruby-version",
-    ".sdkmanrc",
-    ".tool-versions",
-    "Aptfile",
-    "Staticfile",
-    "Cargo.lock",
-    "Gemfile",
-    "Gemfile.lock",
-    "Pipfile",
-    "Pipfile.lock",
-    "composer.lock",
-    "config/database.yml",
-    "go.work",
-    "manage.py",
-    "manifest.json",
-    "next.config.js",
-    "next.config.mjs",
-    "next.config.ts",
-    "poetry.lock",
-    "pom.xml",
-    "pyproject.toml",
-    "react-router.config.js",
-    "react-router.config.ts",
-    "requirements.txt",
-    "runtime.txt",
-    "rust-toolchain",
-    "rust-toolchain.toml",
-    "system.properties",
-    "uv.lock",
-];
-const ENV_EXAMPLES: [&str; 6] =
-    [".env.example", ".env.sample", ".env.template", ".example.env", "env.example", "example.env"];
-/// Files whose beginning could have another meaning than the whole.
-const WHOLE: [&str; 3] = ["pontoon.toml", "composer.json", "package.json"];
-
-/// Whether a file is read, because it may tell the app's language or how it starts.
-fn is_read(path: &str) -> bool {
-    READ.contains(&path)
-        || WHOLE.contains(&path)
-        || ENV_EXAMPLES.contains(&path)
-        || path.eq_ignore_ascii_case("Procfile")
-        || is_dockerfile(path)
-        || platforms::is_platform_file(path)
-        || is_requirements(path)
-        || MODULES.contains(&path)
-        || (path.ends_with(".py") && !path.contains('/'))
-        || crate::python::may_be_in_package(path)
-        || java::GRADLE.contains(&path)
-        || java::SETTINGS.contains(&path)
-        || path.ends_with(".go")
-        || own_image::may_be_config(path)
-        // Those of a workspace's members, too.
-        || (is_of_member(path) && !path.contains("node_modules/"))
-        || crate::dotnet::is_project(path)
-        || path == crate::dotnet::SHARED
-        || ["go.mod", "Cargo.toml"].contains(&path.rsplit('/').next().unwrap_or(path))
-        // Django and Flask have them one folder down.
-        || path.split_once('/').is_some_and(|(_, name)| ["wsgi.py", "asgi.py", "settings.py", "__init__.py", "config.py"].contains(&name))
-        || (path.ends_with(".py") && path.contains("settings/") && path.matches('/').count() < 3)
-        || may_be_build_script(path)
-}
-
-/// Of the packages of a workspace, the modules of a Java app, and a front end.
-fn is_of_member(path: &str) -> bool {
-    let names = ["package.json", "pnpm-lock.yaml", "pnpm-workspace.yaml", "yarn.lock", ".nvmrc", "pom.xml"];
-    let name = path.rsplit('/').next().unwrap_or(path);
-    path.matches('/').count() < 4 && (names.contains(&name) || name.starts_with("next.config."))
-}
-
-/// As in `build.sh` and `bin/post_compile`.
-fn may_be_build_script(path: &str) -> bool {
-    let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
-    match folder {
-        "" => name.ends_with(".sh"),
-        "bin" | "script" | "scripts" => name.ends_with(".sh") || !name.contains('.'),
-        _ => false,
-    }
-}
-
 /// Reads the archive to its end.
 pub fn inspect(archive: impl BufRead) -> Result<Inspection, SourceError> {
     let inspection = inspect_within(archive, MAX_IMAGE_UNPACKED)?;
-    if inspection.expanded > MAX_UNPACKED.0 && !own_image::is_saved(&inspection) {
+    if inspection.expanded > MAX_UNPACKED.0 && !saved_image::is_saved(&inspection) {
         return Err(SourceError::TooLarge(too_large(MAX_UNPACKED)));
     }
     Ok(inspection)
+}
+
+/// Inspects the archive at `path`.
+pub fn inspect_file(path: &Path) -> Result<Inspection, SourceError> {
+    let unreadable = |error| SourceError::Bad(format!("the uploaded archive cannot be read: {error}"));
+    inspect(BufReader::new(File::open(path).map_err(unreadable)?))
 }
 
 fn too_large(limit: MemoryBytes) -> String {
@@ -486,7 +392,7 @@ fn read_text<R: Read>(inspection: &mut Inspection, path: &str, entry: &mut Entry
         return Err(Fault::Refused(format!("is larger than {most}")));
     }
     // Half of it could look whole. The deploy names it instead.
-    if entry.size() > most.0 && platforms::is_platform_file(path) {
+    if entry.size() > most.0 && is_platform_file(path) {
         return Ok(());
     }
     entry.take(most.0 - LONGEST_SHEBANG).read_to_end(&mut bytes).map_err(Fault::Unreadable)?;
@@ -521,5 +427,3 @@ fn unreadable(near: Option<&str>, error: &io::Error) -> SourceError {
 
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod typed_tests;

@@ -3,10 +3,13 @@
 use pontoon_api::builds::runtimes;
 use pontoon_api::manifest::Manifest;
 
+use super::error::SourceError;
 use super::inspect::Inspection;
-use super::languages::{Rules, Web};
+use super::inspect::read_files::{GRADLE, GRADLE_SETTINGS};
+use super::note::Note;
+use super::rules::{Rules, Web};
 use super::versions::{self, Wanted};
-use super::{Note, SourceError, xml};
+use super::xml;
 
 pub(super) const RULES: Rules = Rules {
     language: "java",
@@ -16,9 +19,6 @@ pub(super) const RULES: Rules = Rules {
     web,
 };
 
-/// Build files of Gradle that say the version. `gradle init` puts the program into `app`.
-pub(super) const GRADLE: [&str; 4] = ["build.gradle", "build.gradle.kts", "app/build.gradle", "app/build.gradle.kts"];
-pub(super) const SETTINGS: [&str; 2] = ["settings.gradle", "settings.gradle.kts"];
 /// The elements with the version in pom.xml.
 const IN_POM: [&str; 4] = ["java.version", "maven.compiler.release", "maven.compiler.target", "release"];
 /// What precedes it in Gradle's files. The first two name a toolchain.
@@ -95,7 +95,7 @@ pub(super) fn compile(files: &Inspection) -> Result<Option<String>, SourceError>
 
 /// Gradle takes no other version than that of its toolchain, unless a resolver lets it download one.
 fn toolchain(files: &Inspection) -> Option<(u32, &'static str)> {
-    let has_resolver = SETTINGS.iter().any(|file| files.text(file).is_some_and(|text| text.contains("foojay")));
+    let has_resolver = GRADLE_SETTINGS.iter().any(|file| files.text(file).is_some_and(|text| text.contains("foojay")));
     let in_file = |file| after(files, file, &IN_GRADLE[..2]);
     GRADLE.into_iter().find_map(in_file).filter(|_| !has_resolver && !files.has_file("pom.xml"))
 }

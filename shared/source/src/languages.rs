@@ -4,37 +4,13 @@ use pontoon_api::builds::runtimes::Known;
 use pontoon_api::manifest::Manifest;
 use pontoon_model::{ProcessName, Runtime};
 
+use super::error::SourceError;
 use super::evidence::Evidence;
-use super::inspect::Inspection;
+use super::inspect::{Inspection, saved_image};
+use super::path::normalized;
 use super::procfile::Commands;
-use super::versions::Wanted;
-use super::{SourceError, dotnet, go, java, node, own_image, php, python, ruby, rust, site};
-
-/// How apps in one language are recognized and started.
-pub(super) struct Rules {
-    /// As in `images/runtimes`.
-    pub language: &'static str,
-    /// Files that list an app's packages: one of them shows the language. `*.jar` stands for any such file of the top folder.
-    pub manifests: &'static [&'static str],
-    /// Files that show the language if there is no manifest of any.
-    pub files: &'static [&'static str],
-    /// The version that the source asks for.
-    pub version: fn(&Inspection) -> Option<Wanted>,
-    /// The process `web`, if neither pontoon.toml nor a Procfile defines it.
-    pub web: fn(&Inspection, &Manifest) -> Result<Web, SourceError>,
-}
-
-/// How the process `web` starts.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Web {
-    pub command: String,
-    /// What it was derived from.
-    pub because: Evidence,
-    /// Whether the app is only built with its language, and then served as files.
-    pub is_site: bool,
-    /// Variables for the build, which begin with `PONTOON_`.
-    pub build: Vec<(&'static str, String)>,
-}
+use super::rules::{Rules, Web};
+use super::{dotnet, go, java, node, own_image, php, python, ruby, rust, site};
 
 /// In the order in which their files count.
 const ALL: [&Rules; 9] = [
@@ -94,10 +70,10 @@ pub(super) fn detect(
     }
     if let Some(root) = &manifest.site.root {
         let has_command = manifest.build.command.is_some() && files.has_file("package.json");
-        let is_built = has_command || !files.has_folder(site::normalized(root)) && node::has_build(files);
+        let is_built = has_command || !files.has_folder(normalized(root)) && node::has_build(files);
         return Ok((if is_built { &node::RULES } else { &site::RULES }, Evidence::Setting("[static] root")));
     }
-    if own_image::is_saved(files) {
+    if saved_image::is_saved(files) {
         return Ok((&own_image::SAVED, "manifest.json".into()));
     }
     let present = |names: &[&'static str]| names.iter().find_map(|name| files.find(name));

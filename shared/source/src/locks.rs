@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::Inspection;
+use crate::inspect::Inspection;
 use crate::versions::Wanted;
 
 /// Each must be satisfied.

@@ -1,6 +1,6 @@
 //! Finds files that were meant to be read, but whose names are slightly off.
 
-use crate::Inspection;
+use crate::inspect::Inspection;
 
 const NAMES: [&str; 12] = [
     "pontoon.toml",

@@ -9,11 +9,13 @@ use pontoon_api::manifest::Manifest;
 
 use self::frameworks::{Framework, Makes};
 use self::package::Package;
+use super::error::SourceError;
 use super::inspect::Inspection;
-use super::languages::{Rules, Web};
+use super::note::listed;
+use super::path::normalized;
+use super::rules::{Rules, Web};
 use super::site;
 use super::versions::{self, Wanted};
-use super::{SourceError, listed};
 
 pub(super) const RULES: Rules =
     Rules { language: "node", manifests: &["package.json"], files: &["server.js"], version, web };
@@ -77,7 +79,7 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
     };
     let is_app = framework.as_ref().is_some_and(|framework| framework.makes == Makes::App);
     let pages = |because: String| {
-        let root = manifest.site.root.as_deref().map_or("", site::normalized);
+        let root = manifest.site.root.as_deref().map_or("", normalized);
         let fallback = manifest.site.fallback.as_deref().or(is_app.then_some("index.html"));
         // The build finds the folder by itself if none is named, and makes it the top one.
         let kept = ("PONTOON_SITE", if root.is_empty() { "." } else { root }.to_owned());
@@ -86,7 +88,7 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
     };
     let from = |framework: &Framework| format!("{} of package.json", framework.package);
 
-    let is_built = |root: &str| manifest.build.command.is_some() || !files.has_folder(site::normalized(root));
+    let is_built = |root: &str| manifest.build.command.is_some() || !files.has_folder(normalized(root));
     if manifest.site.root.as_deref().is_some_and(is_built) {
         return Ok(pages(framework.as_ref().map_or_else(|| "scripts.build of package.json".into(), from)));
     }

@@ -5,15 +5,14 @@ use std::collections::BTreeSet;
 use pontoon_api::manifest::Manifest;
 use pontoon_kit::dockerfile::{Dockerfile, Entrypoint};
 use pontoon_model::{Architecture, Runtime};
-use serde::Deserialize;
-use serde::de::IgnoredAny;
-use serde_json::Value;
 
+use super::error::SourceError;
 use super::inspect::Inspection;
-use super::languages::{Rules, Web};
+use super::inspect::saved_image::{images, saved_images};
+use super::note::Note;
+use super::path::normalized;
 use super::procfile::Commands;
-use super::site::normalized;
-use super::{Note, SourceError};
+use super::rules::{Rules, Web};
 
 pub(super) const DOCKERFILE: Rules =
     Rules { language: "dockerfile", manifests: &[], files: &[], version: |_| None, web: of_dockerfile };
@@ -101,36 +100,6 @@ fn of_saved(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
 
 fn own_command(build: Vec<(&'static str, String)>) -> Web {
     Web { command: String::new(), because: "".into(), is_site: false, build }
-}
-
-/// Whether the source is an archive of an image. Only Docker's manifest.json is a list; sites have one for browsers.
-pub(super) fn is_saved(files: &Inspection) -> bool {
-    files.has_file("oci-layout") || saved_images(files) > 0
-}
-
-fn saved_images(files: &Inspection) -> usize {
-    images(files).iter().filter(|image| image["Layers"].is_array()).count()
-}
-
-fn images(files: &Inspection) -> Vec<Value> {
-    files.text("manifest.json").and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
-}
-
-/// Whether the path may be that of a saved image's configuration: it is named after its SHA-256, as layers are in newer archives.
-pub(super) fn may_be_config(path: &str) -> bool {
-    let name = path.strip_prefix("blobs/sha256/").or_else(|| path.strip_suffix(".json")).unwrap_or_default();
-    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
-}
-
-/// The architecture in the configuration of an image.
-pub(super) fn architecture_in(config: &str) -> Option<&str> {
-    #[derive(Deserialize)]
-    struct Config<'a> {
-        architecture: &'a str,
-        #[serde(rename = "rootfs")]
-        _rootfs: IgnoredAny,
-    }
-    serde_json::from_str(config).ok().map(|config: Config<'_>| config.architecture)
 }
 
 /// The architecture of the saved image in a source.

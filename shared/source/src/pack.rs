@@ -14,7 +14,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use pontoon_api::builds::source::{MAX_ENTRIES, MAX_PACKED, MAX_UNPACKED};
 
-use crate::ignore_rules::{Scope, pack_in_scope};
+use crate::ignore_rules::Scope;
+use crate::pack_scope::pack_in_scope;
 pub use crate::packed::Packed;
 
 pub use crate::ignore_rules::{DOCKER_IGNORE_FILE, IGNORE_FILE};

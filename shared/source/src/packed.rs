@@ -6,7 +6,8 @@ use tar::{EntryType, Header};
 use tempfile::NamedTempFile;
 
 use crate::ignore_rules::{DOCKER_IGNORE_FILE, DockerRules, IGNORE_FILE};
-use crate::platforms::is_platform_file;
+use crate::inspect::read_files::is_platform_file;
+use crate::note::listed;
 
 /// How many bytes of a file are searched for a private key: PEM has its label at the beginning.
 pub const SEARCHED_BYTES: u64 = 4096;
@@ -51,14 +52,14 @@ impl Packed {
         self.warnings.push(format!(
             "warning: {DOCKER_IGNORE_FILE} leaves no app to build, so the files that only its `*` names are uploaded \
              unless they look private: {}. To choose what stays out, write a {IGNORE_FILE}, which replaces its rules",
-            crate::listed(&names)
+            listed(&names)
         ));
     }
 
     pub fn ignored_note(&self) -> Option<String> {
         let mut names = Vec::from_iter(self.ignored.iter().map(|path| path.to_string_lossy()));
         names.sort_by_key(|name| name.ends_with("__pycache__"));
-        (!names.is_empty()).then(|| format!("left out: {}", crate::listed(&names)))
+        (!names.is_empty()).then(|| format!("left out: {}", listed(&names)))
     }
 
     /// Names the settings that their own platform would read, since it does not apply `.dockerignore` to them.
@@ -68,7 +69,7 @@ impl Packed {
         (!names.is_empty() && !self.files.contains(&"pontoon.toml".into())).then(|| {
             format!(
                 "warning: the settings in {} are not read, because {DOCKER_IGNORE_FILE} leaves them out; to use them, add the line !{} to it",
-                crate::listed(&names),
+                listed(&names),
                 names[0]
             )
         })
@@ -82,7 +83,7 @@ impl Packed {
         (!names.is_empty() && !runtime.starts_with("dockerfile")).then(|| {
             format!(
                 "warning: {DOCKER_IGNORE_FILE} leaves out {}, although no Dockerfile is built; a {IGNORE_FILE} replaces its rules",
-                crate::listed(&names)
+                listed(&names)
             )
         })
     }

@@ -49,6 +49,12 @@ fn text(bytes: &[u8]) -> Result<&str, String> {
     Ok(text)
 }
 
+/// Normalizes a folder as an inspection names it: without `./` and trailing slashes; empty for the top folder.
+pub(super) fn normalized(root: &str) -> &str {
+    let root = root.trim_start_matches("./").trim_end_matches('/');
+    if root == "." { "" } else { root }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use pontoon_api::manifest::Manifest;
 use serde_json::Value;
 
-use super::SourceError;
+use super::error::SourceError;
 use super::inspect::Inspection;
-use super::languages::{Rules, Web};
-use super::site::normalized;
+use super::path::normalized;
+use super::rules::{Rules, Web};
 use super::versions::{self, Wanted};
 
 pub(super) const RULES: Rules =

@@ -11,8 +11,9 @@ mod tests;
 
 use pontoon_api::manifest::Manifest;
 
+use crate::inspect::Inspection;
+use crate::note::Note;
 use crate::procfile::Commands;
-use crate::{Inspection, Note};
 
 /// `language` is that of the build, and `commands` has the processes of the release.
 pub(crate) fn notes(
@@ -20,7 +21,7 @@ pub(crate) fn notes(
     manifest: &Manifest,
     language: &str,
     commands: &Commands,
-    plan: &crate::Plan,
+    plan: &crate::plan::Plan,
 ) -> Vec<Note> {
     let mut notes = old_platform::notes(files, manifest);
     match language {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pontoon_model::ProcessName;
 
-use super::SourceError;
+use super::error::SourceError;
 
 pub(super) type Commands = BTreeMap<ProcessName, String>;
 

@@ -2,8 +2,8 @@
 
 use pontoon_api::manifest::Manifest;
 
-use super::SourceError;
-use super::languages::Web;
+use super::error::SourceError;
+use super::rules::Web;
 
 /// Chooses the only program, else the one with the name of the app's package, else the one named like the app.
 pub(super) fn choose(programs: &[String], package: Option<&str>, manifest: &Manifest) -> Result<Web, SourceError> {

@@ -2,10 +2,12 @@
 
 use pontoon_api::manifest::Manifest;
 
-use super::SourceError;
+use super::error::SourceError;
 use super::inspect::Inspection;
-use super::languages::{Rules, Web};
+use super::inspect::read_files::{IN_PYTHON_PACKAGE, PYTHON_MODULES};
+use super::note::listed;
 use super::python_packages::packages;
+use super::rules::{Rules, Web};
 use super::versions::{self, Wanted};
 
 pub(super) const RULES: Rules = Rules {
@@ -35,29 +37,6 @@ const WSGI_PACKAGES: [&str; 5] = ["flask", "django", "bottle", "pyramid", "falco
 const OWN_SERVER: [&str; 2] = ["web.Application(", "Sanic("];
 /// Packages that install uvicorn without naming it.
 const BRING_UVICORN: [&str; 3] = ["fastapi[standard]", "fastapi[all]", "python-fasthtml"];
-/// Where the object may be, below the source's top folder.
-pub(super) const MODULES: [&str; 13] = [
-    "wsgi.py",
-    "asgi.py",
-    "app.py",
-    "main.py",
-    "application.py",
-    "server.py",
-    "app/main.py",
-    "app/app.py",
-    "app/__init__.py",
-    "src/main.py",
-    "src/app.py",
-    "api/main.py",
-    "api/app.py",
-];
-
-/// Where it may be in the package of an app that is laid out like a library.
-const IN_PACKAGE: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.py"];
-
-pub(super) fn may_be_in_package(path: &str) -> bool {
-    path.trim_start_matches("src/").split_once('/').is_some_and(|(_, name)| IN_PACKAGE.contains(&name))
-}
 
 fn project(files: &Inspection) -> Option<toml::Value> {
     files.text("pyproject.toml")?.parse::<toml::Table>().ok()?.remove("project")
@@ -68,7 +47,7 @@ fn modules_of_package(files: &Inspection) -> Vec<(String, String)> {
     let name = project(files).and_then(|project| Some(project.get("name")?.as_str()?.to_lowercase().replace('-', "_")));
     let Some(name) = name.filter(|name| is_plain(name)) else { return Vec::new() };
     let top = if files.has_folder(&name) || files.has_file("requirements.txt") { "" } else { "src/" };
-    IN_PACKAGE.map(|file| (format!("{top}{name}/{file}"), module_of(&format!("{name}/{file}")))).into()
+    IN_PYTHON_PACKAGE.map(|file| (format!("{top}{name}/{file}"), module_of(&format!("{name}/{file}")))).into()
 }
 
 /// The same for the module that `flask run` would import.
@@ -189,7 +168,7 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
 
 /// Nothing says which of them serves, or how it takes its address.
 fn only_programs(files: &Inspection) -> Option<SourceError> {
-    let names = crate::listed(&Vec::from_iter(project(files)?.get("scripts")?.as_table()?.keys()));
+    let names = listed(&Vec::from_iter(project(files)?.get("scripts")?.as_table()?.keys()));
     let build = if files.has_file("requirements.txt") { "the build command `pip install .`" } else { "the build" };
     Some(SourceError::Bad(format!(
         "this is a Python app, but it has no start command. Its pyproject.toml declares programs, and {build} \
@@ -204,7 +183,7 @@ fn served(files: &Inspection, has: impl Fn(&str) -> bool, has_script: bool) -> O
     };
     let needs_asgi = has("channels") || has("daphne");
     let is_asgi_project = ASGI_PACKAGES.into_iter().any(&has) && !WSGI_PACKAGES.into_iter().any(&has);
-    let usual = django("/asgi.py").filter(|_| needs_asgi).chain(MODULES).chain(django("/wsgi.py"));
+    let usual = django("/asgi.py").filter(|_| needs_asgi).chain(PYTHON_MODULES).chain(django("/wsgi.py"));
     let packaged =
         if has_script { Vec::new() } else { [modules_of_flaskenv(files), modules_of_package(files)].concat() };
     usual.map(|path| (path.to_owned(), module_of(path))).chain(packaged).find_map(|(path, module)| {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use pontoon_api::manifest::Manifest;
 
-use super::SourceError;
+use super::error::SourceError;
 use super::inspect::Inspection;
-use super::languages::{Rules, Web};
+use super::rules::{Rules, Web};
 use super::site;
 use super::versions::{self, Wanted};
 

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use pontoon_api::manifest::Manifest;
 use serde::Deserialize;
 
-use super::SourceError;
+use super::error::SourceError;
 use super::inspect::Inspection;
-use super::languages::{Rules, Web};
+use super::path::normalized;
 use super::program;
-use super::site::normalized;
+use super::rules::{Rules, Web};
 use super::versions::Wanted;
 
 pub(super) const RULES: Rules = Rules { language: "rust", manifests: &["Cargo.toml"], files: &[], version, web };

@@ -2,10 +2,11 @@
 
 use pontoon_api::manifest::{Manifest, StaticSection};
 
-use super::SourceError;
+use super::error::SourceError;
 use super::evidence::Evidence;
 use super::inspect::Inspection;
-use super::languages::{Rules, Web};
+use super::path::normalized;
+use super::rules::{Rules, Web};
 
 pub(super) const RULES: Rules = Rules {
     language: "static",
@@ -78,10 +79,4 @@ pub(super) fn command(root: &str, fallback: Option<&str>) -> String {
         None | Some("404.html") => format!("/pontoon/serve-static {root}"),
         Some(page) => format!("/pontoon/serve-static {root} {page}"),
     }
-}
-
-/// Normalizes a folder as in [`Inspection`]: without `./` and trailing slashes; empty for the top folder.
-pub(super) fn normalized(root: &str) -> &str {
-    let root = root.trim_start_matches("./").trim_end_matches('/');
-    if root == "." { "" } else { root }
 }

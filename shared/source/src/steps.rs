@@ -3,7 +3,9 @@
 use pontoon_api::manifest::Manifest;
 use pontoon_model::Runtime;
 
-use crate::{Inspection, Note, SourceError};
+use crate::error::SourceError;
+use crate::inspect::Inspection;
+use crate::note::Note;
 
 const HOOKS: [&str; 2] = ["bin/pre_compile", "bin/post_compile"];
 /// Why an app does not get what a new one would.

@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use pontoon_api::manifest::{CheckKind, Manifest};
 use pontoon_model::{ProcessName, Runtime, Setting, SettingKey, SettingOrigin, StoredSettings, VolumeSettings};
 
+use crate::error::SourceError;
+use crate::history::History;
+use crate::inspect::Inspection;
+use crate::note::Note;
 use crate::procfile::Commands;
-use crate::{History, Inspection, Note, SourceError};
 
 pub(crate) type Effective = BTreeMap<SettingKey, Setting>;
 
@@ -113,7 +116,7 @@ pub(crate) fn offer_start(error: SourceError, files: &Inspection, history: &Hist
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Detected;
+    use crate::detect::Detected;
     use crate::inspect::Files;
 
     const PYTHON: (&str, &str) = ("requirements.txt", "");

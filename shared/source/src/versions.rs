@@ -4,8 +4,9 @@
 use pontoon_api::builds::runtimes::{self, Known};
 use pontoon_model::Runtime;
 
+use super::error::SourceError;
 use super::inspect::Inspection;
-use super::{Note, SourceError};
+use super::note::Note;
 
 /// A version, or a range of versions, that a source asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]

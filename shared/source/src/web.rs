@@ -3,10 +3,10 @@
 use pontoon_api::manifest::Manifest;
 use pontoon_model::ProcessName;
 
-use super::History;
+use super::history::History;
 use super::inspect::Inspection;
-use super::languages::{Rules, Web};
 use super::procfile::Commands;
+use super::rules::{Rules, Web};
 
 /// The `web` to add to the `declared` processes, if there is one.
 pub(super) fn to_add(

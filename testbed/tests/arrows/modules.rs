@@ -68,6 +68,22 @@ const AGENT: &[&[&str]] = &[
     &["tunnels", "neighbours", "session", "retirement", "node", "testing"],
 ];
 
+/// The modules of `shared/source`, lowest first.
+const SOURCE: &[&[&str]] = &[
+    // What knows nothing of a source.
+    &["error", "note", "evidence", "history", "path", "shell", "xml", "dotenv", "domain", "schedule", "migrations"],
+    // Reading archives, and the files of other tools.
+    &["procfile", "inspect", "archive", "misnamed", "ignore_rules", "packed", "compose", "templates"],
+    // What languages build on.
+    &["versions", "locks", "steps", "rules", "program", "python_packages", "python_wheels"],
+    // The languages, and the choice among them.
+    &["site", "own_image", "python", "php", "ruby", "go", "java", "rust", "dotnet", "node", "languages"],
+    // Detection.
+    &["platforms", "database", "stored", "web", "plan", "pitfalls", "detect"],
+    // What uses its result.
+    &["prepare", "proposal", "pack_scope", "pack", "commit"],
+];
+
 /// The folders of the agent's `runtime::docker`, lowest first. Each adds methods to `DockerRuntime`, whose calls the
 /// test cannot see.
 const DOCKER: &[&str] = &["engine", "storage", "containers", "network", "images", "servos", "builds"];
@@ -158,6 +174,11 @@ fn modules_of_the_api_use_only_those_below() {
 #[test]
 fn modules_of_the_agent_use_only_those_below() {
     check("agent/src", AGENT);
+}
+
+#[test]
+fn modules_of_the_source_use_only_those_below() {
+    check("shared/source/src", SOURCE);
 }
 
 #[test]

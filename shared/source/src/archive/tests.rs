@@ -6,6 +6,7 @@ use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
 use super::*;
+use crate::prepare;
 
 /// Name, content and mode of each file; a folder's name ends with a slash.
 type Files<'a> = &'a [(&'a str, &'a str, u32)];

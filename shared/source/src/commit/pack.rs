@@ -16,9 +16,8 @@ use pontoon_model::Digest;
 use tar::{Archive, Builder, Entry, EntryType};
 
 use super::Repository;
-use crate::ignore_rules::{
-    DOCKER_IGNORE_FILE, DockerRules, IGNORE_FILE, MAX_RULES, Scope, leave_out, pack_in_scope, rules_of,
-};
+use crate::ignore_rules::{DOCKER_IGNORE_FILE, DockerRules, IGNORE_FILE, MAX_RULES, Scope, leave_out, rules_of};
+use crate::pack_scope::pack_in_scope;
 use crate::packed::{Packed, SEARCHED_BYTES, header, is_secret};
 use crate::platforms::FLY_FILE;
 

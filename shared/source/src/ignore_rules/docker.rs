@@ -1,14 +1,11 @@
 //! What a `.dockerignore` leaves out. People rely on it to keep files private, so all its rules count. The exception is
-//! a `*` that was written for an image of built files, and leaves no app to build.
+//! a `*` that was written for an image of built files, and leaves no app to build: see [`crate::pack_scope`].
 
 use std::path::Path;
 
 use ignore::gitignore::Gitignore;
-use pontoon_model::Language;
 
 use super::{leave_out, rules_of};
-use crate::packed::Packed;
-use crate::{History, examine, languages};
 
 /// Hidden files and folders with credentials, besides `.env*`.
 const PRIVATE_NAMES: &str =
@@ -27,39 +24,6 @@ pub enum Scope {
     /// A rule such as `*` counts only for files that look private.
     PrivateFiles,
     Nothing,
-}
-
-/// Packs with all rules. Only if that leaves no app, and there is one whose files are not served, `*` is overruled.
-pub(crate) fn pack_in_scope<T, E>(pack: impl Fn(Scope) -> Result<T, E>, packed: fn(&T) -> &Packed) -> Result<T, E> {
-    let strict = pack(Scope::Everything)?;
-    let mut left_out = packed(&strict).docker_ignored.iter().filter_map(|path| path.to_str());
-    if !left_out.any(languages::is_manifest) || app_in(packed(&strict)).is_some() {
-        return Ok(strict);
-    }
-    let wider = pack(Scope::PrivateFiles)?;
-    Ok(if app_in(packed(&wider)) == Some(App::Program) { wider } else { strict })
-}
-
-#[derive(PartialEq, Eq)]
-enum App {
-    Program,
-    ServedFiles,
-    Image,
-}
-
-fn app_in(packed: &Packed) -> Option<App> {
-    let (files, detected) = examine(packed.file.path(), &History::default()).ok()?;
-    if detected.builder.is_image() {
-        return Some(App::Image);
-    }
-    if detected.language == Language::Static || detected.builder.name().starts_with("php") {
-        return Some(App::ServedFiles);
-    }
-    // The language may come from pontoon.toml, which no rule leaves out.
-    let has_code = packed.files.iter().any(|file| !super::is_read_by_builds(file));
-    let has_command = files.procfile().is_some() || !detected.manifest.processes.is_empty();
-    let is_in_language = languages::has_files_of(&files, &detected.builder);
-    (is_in_language || (has_code && has_command)).then_some(App::Program)
 }
 
 #[derive(Debug, Clone)]

@@ -1,5 +1,7 @@
 //! Inspects archives that are made in memory, most of them malicious: each must be refused with the reason.
 
+mod typed;
+
 use std::io::Write;
 
 use flate2::Compression;
@@ -241,6 +243,6 @@ fn settings_are_read_whole_or_named() {
         .link("render.yaml", "fly.toml");
     let files = inspect(&tar.gz()[..]).unwrap();
     assert_eq!(files.text("composer.lock").map(str::len), Some(long.len()));
-    let notes = format!("{:?}", platforms::unread::notes(&files, "php", false));
+    let notes = format!("{:?}", crate::platforms::unread::notes(&files, "php", false));
     assert!(notes.contains("fly.toml is not read") && notes.contains("render.yaml is not read"), "{notes}");
 }

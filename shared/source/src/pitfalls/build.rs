@@ -3,15 +3,17 @@
 use pontoon_api::manifest::Manifest;
 use pontoon_model::ProcessName;
 
+use crate::go;
+use crate::inspect::Inspection;
+use crate::note::{Note, listed};
 use crate::procfile::Commands;
-use crate::{Inspection, Note, go, listed};
 
 pub(super) fn notes(
     files: &Inspection,
     manifest: &Manifest,
     language: &str,
     commands: &Commands,
-    plan: &crate::Plan,
+    plan: &crate::plan::Plan,
 ) -> Vec<Note> {
     let mut notes = Vec::from_iter(other_dockerfile(files, manifest));
     if language == "go" {

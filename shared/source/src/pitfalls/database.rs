@@ -2,7 +2,9 @@
 
 use pontoon_api::manifest::Manifest;
 
-use crate::{Inspection, Note, node};
+use crate::inspect::Inspection;
+use crate::node;
+use crate::note::Note;
 
 /// Parts of the commands that change a database's schema.
 const MIGRATIONS: [&str; 16] = [

@@ -4,9 +4,11 @@ use pontoon_api::manifest::Manifest;
 use pontoon_kit::dockerfile::Dockerfile;
 use pontoon_model::ProcessName;
 
+use crate::inspect::Inspection;
+use crate::note::{Note, listed};
+use crate::own_image;
+use crate::path::normalized;
 use crate::procfile::Commands;
-use crate::site::normalized;
-use crate::{Inspection, Note, own_image};
 
 /// Official images whose own command is a shell or an interpreter's prompt.
 const WITHOUT_SERVER: [&str; 11] =
@@ -45,7 +47,7 @@ pub(super) fn notes(files: &Inspection, manifest: &Manifest, commands: &Commands
                 Note::startup(format!(
                     "the Procfile replaces the command of {path}, and only its web runs, not {}. If the image starts them all itself, \
                      write its CMD as web under [processes] in pontoon.toml",
-                    crate::listed(&idle)
+                    listed(&idle)
                 ))
             }));
         }

@@ -4,7 +4,10 @@ use pontoon_api::manifest::Manifest;
 use pontoon_kit::dockerfile::Dockerfile;
 use pontoon_model::Runtime;
 
-use crate::{History, Inspection, Note, own_image};
+use crate::history::History;
+use crate::inspect::Inspection;
+use crate::note::{Note, listed};
+use crate::own_image;
 
 pub(crate) struct NewApp<'a> {
     pub(crate) files: &'a Inspection,
@@ -86,7 +89,7 @@ impl NewApp<'_> {
         (!missing.is_empty()).then(|| {
             Note::info(format!(
                 "{file} has variables that are not set: {}. Set those that the app needs with `pontoon env set`",
-                crate::listed(&missing)
+                listed(&missing)
             ))
         })
     }

@@ -2,7 +2,8 @@
 
 use pontoon_api::manifest::Manifest;
 
-use crate::{Inspection, Note};
+use crate::inspect::Inspection;
+use crate::note::Note;
 
 /// A variable, its platform, and what happens without it.
 const VARIABLES: [(&str, &str, &str); 8] = [

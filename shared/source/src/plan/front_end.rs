@@ -5,9 +5,11 @@ use pontoon_model::Runtime;
 
 use super::App;
 use super::packages::Packages;
+use crate::error::SourceError;
 use crate::node::package::Package;
+use crate::note::{Note, listed};
 use crate::steps::AS_BEFORE;
-use crate::{Note, SourceError, java, listed, node, versions};
+use crate::{java, node, versions};
 
 /// What people call the folder of a front end.
 const FOLDERS: [&str; 9] = ["assets", "client", "clientapp", "front", "frontend", "ui", "web", "webapp", "webui"];

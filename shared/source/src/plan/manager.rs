@@ -1,7 +1,10 @@
 //! The package manager of a package.json, and its version.
 
+use crate::error::SourceError;
+use crate::inspect::Inspection;
 use crate::node::package::Package;
-use crate::{Inspection, Note, SourceError, versions};
+use crate::note::Note;
+use crate::versions;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {

@@ -7,7 +7,6 @@ mod packages;
 mod shipping;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use pontoon_api::builds::runtimes::Known;
 use pontoon_api::manifest::Manifest;
@@ -17,8 +16,12 @@ use self::defaults::Defaults;
 use self::front_end::Node;
 use self::packages::Packages;
 use self::shipping::Shipping;
+use crate::error::SourceError;
+use crate::history::History;
+use crate::inspect::Inspection;
+use crate::note::{Note, listed};
 use crate::procfile::Commands;
-use crate::{History, Inspection, Note, SourceError, dotnet, go, java, own_image};
+use crate::{dotnet, go, java, own_image};
 
 pub(crate) const LOAD_HTTPS_SCRIPT: &str = "export NODE_OPTIONS=\"-r /app/.pontoon/https.cjs $NODE_OPTIONS\" && ";
 
@@ -47,7 +50,7 @@ pub(crate) struct App<'a> {
     pub history: &'a History,
     pub runtime: Known,
     pub commands: &'a Commands,
-    /// As in [`crate::languages::Web`].
+    /// As in [`crate::rules::Web`].
     pub is_site: bool,
     pub default_build: Option<&'a str>,
 }
@@ -133,40 +136,14 @@ impl Plan {
         lines.extend(self.shipping.describe().map(|what| format!("release: {what}")));
         if !self.built_in.is_empty() {
             let names = Vec::from_iter(self.built_in.iter().map(|name| if name == "*" { "all" } else { name }));
-            lines.push(format!("variables that need a new build when they change: {}", crate::listed(&names)));
+            lines.push(format!("variables that need a new build when they change: {}", listed(&names)));
         }
         lines
     }
 }
 
-fn has_plan(language: &str) -> bool {
+pub(crate) fn has_plan(language: &str) -> bool {
     ["node", "python", "php", "ruby", "go", "java", "rust", "dotnet"].contains(&language)
-}
-
-/// For a shell.
-pub(crate) fn quoted(word: &str) -> String {
-    // Only a zero byte cannot be quoted, and no command could have one.
-    shlex::try_quote(word).unwrap_or_default().into_owned()
-}
-
-/// Adds the plan to the variables of a build that a released version has queued, or that repeats one of its releases.
-pub fn complete_plan(source: &Path, runtime: &Runtime, env: &mut BTreeMap<String, String>) -> Result<(), SourceError> {
-    let language = runtime.name().split('-').next().unwrap_or_default();
-    let is_plain_python = language == "python" && !env.contains_key(Runtime::ASSETS);
-    if env.contains_key(Runtime::PLANNED) || !has_plan(language) || is_plain_python {
-        return Ok(());
-    }
-    let files = crate::inspect_file(source)?;
-    let detect = |ignores_platform_files| {
-        let (runtime, former) = (Some(runtime.clone()), History { keeps_former_defaults: true, ..History::default() });
-        crate::detect(&files, &History { runtime, is_below_level_7: true, ignores_platform_files, ..former })
-    };
-    let reads_platform_files = Runtime::has_own_steps(env);
-    let detected = detect(!reads_platform_files).or_else(|_| detect(reads_platform_files))?;
-    for (name, value) in detected.plan.variables() {
-        env.entry(name).or_insert(value);
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -2,10 +2,12 @@
 
 use pontoon_model::Runtime;
 
+use super::App;
 use super::manager::{Kind, Manager};
-use super::{App, quoted};
+use crate::error::SourceError;
+use crate::inspect::Inspection;
 use crate::node::package::Package;
-use crate::{Inspection, SourceError};
+use crate::shell::quoted;
 
 /// The scripts that run during an installation, in their order.
 const LIFECYCLE: [&str; 7] =

@@ -7,8 +7,10 @@ use pontoon_model::ProcessName;
 use super::App;
 use super::manager::Kind;
 use super::packages::{Packages, members};
+use crate::inspect::Inspection;
+use crate::inspect::read_files::is_platform_file;
 use crate::node::package::Package;
-use crate::{Inspection, java, node, platforms};
+use crate::{java, node};
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Shipping {
@@ -120,7 +122,7 @@ fn words<'a>(files: &'a Inspection, commands: Vec<&'a str>, generous: bool) -> B
     let (mut found, mut called, all) = (BTreeSet::new(), BTreeSet::new(), packages(files));
     let mut open: Vec<&str> = commands;
     if generous {
-        let is_settings = |path: &str| path == "pontoon.toml" || platforms::is_platform_file(path);
+        let is_settings = |path: &str| path == "pontoon.toml" || is_platform_file(path);
         open.extend(files.texts().filter(|(path, _)| is_settings(path)).map(|(_, text)| text).chain(["start"]));
     }
     while let Some(text) = open.pop() {

@@ -11,8 +11,8 @@ use toml::{Table, Value};
 
 use super::{Import, Reader, parse};
 use crate::compose::Node;
-use crate::note::listed;
-use crate::{Inspection, Note};
+use crate::inspect::Inspection;
+use crate::note::{Note, listed};
 
 /// Keys that restrict who reaches an app, or what browsers may do with it.
 const PROTECTING: [&str; 3] = ["ipAllowList", "headers", "tls_options"];

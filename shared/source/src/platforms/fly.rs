@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail};
 
 use super::draft::{Draft, process_name};
-use crate::Note;
 use crate::compose::Node;
+use crate::note::Note;
 
 pub const FILE: &str = "fly.toml";
 /// The process group of an app that names none.

@@ -4,8 +4,8 @@ use anyhow::bail;
 use pontoon_api::manifest::{Encoding, Variable};
 
 use super::draft::{Draft, process_name};
-use crate::Note;
 use crate::compose::Node;
+use crate::note::Note;
 
 pub(super) const FILE: &str = "app.json";
 

@@ -17,7 +17,9 @@ use anyhow::{Context, anyhow, ensure};
 use pontoon_api::manifest::Manifest;
 
 use crate::compose::Node;
-use crate::{Inspection, Note, SourceError};
+use crate::error::SourceError;
+use crate::inspect::Inspection;
+use crate::note::Note;
 use draft::Draft;
 
 type Reader = fn(Node, &mut Draft<'_>) -> anyhow::Result<()>;
@@ -45,10 +47,6 @@ pub struct Import {
     pub manifest: Manifest,
     /// What is not followed, and what to do about it.
     pub notes: Vec<Note>,
-}
-
-pub(crate) fn is_platform_file(path: &str) -> bool {
-    FORMATS.iter().any(|(file, _)| *file == path)
 }
 
 /// The files of a source that can be read, the preferred one first.

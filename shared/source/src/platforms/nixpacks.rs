@@ -3,8 +3,8 @@
 use anyhow::bail;
 
 use super::draft::{Draft, one_after_another};
-use crate::Note;
 use crate::compose::Node;
+use crate::note::Note;
 
 pub(super) const FILE: &str = "nixpacks.toml";
 /// In a list, it stands for what Nixpacks has detected.

@@ -7,10 +7,9 @@ use pontoon_model::VolumeSettings;
 use serde_json::Value;
 
 use super::draft::{Draft, process_name};
-use crate::Note;
 use crate::compose::Node;
-use crate::note::listed;
-use crate::site::normalized;
+use crate::note::{Note, listed};
+use crate::path::normalized;
 
 /// Services that agree in these have the same build.
 const BUILD: [&str; 6] = ["runtime", "env", "rootDir", "buildCommand", "dockerfilePath", "dockerContext"];

@@ -533,3 +533,8 @@ fn a_disk_below_the_source_at_render_is_below_the_source_here_too() {
     assert_eq!(settings.volumes["uploads"].path, "/opt/render/project/src/public/uploads");
     assert_eq!(settings.container.volume_mounts["/app/public/uploads"].volume, "uploads");
 }
+
+#[test]
+fn an_inspection_keeps_the_file_of_each_format() {
+    assert_eq!(super::FORMATS.map(|(file, _)| file), crate::inspect::read_files::PLATFORM_FILES);
+}

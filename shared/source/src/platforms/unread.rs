@@ -1,7 +1,7 @@
 //! Names the files that another platform or server would act on, and Pontoon does not.
 
-use crate::note::listed;
-use crate::{Inspection, Note};
+use crate::inspect::Inspection;
+use crate::note::{Note, listed};
 
 /// A file or folder, what it is for, and what to do instead.
 type Row = (&'static str, &'static str, &'static str);

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use quick_xml::Reader;
 use quick_xml::events::Event;
 
-use crate::{Inspection, java, python_packages, xml};
+use crate::inspect::Inspection;
+use crate::inspect::read_files::GRADLE;
+use crate::{python_packages, xml};
 
 /// Of all languages, since a Dockerfile may build any. An invalid file declares nothing; the build says what is wrong.
 pub(super) fn of(files: &Inspection) -> BTreeSet<String> {
@@ -19,7 +21,7 @@ pub(super) fn of(files: &Inspection) -> BTreeSet<String> {
     names.extend(go_modules(text("go.mod")));
     names.extend(crates(text("Cargo.toml")));
     names.extend(maven_artifacts(text("pom.xml")));
-    names.extend(java::GRADLE.into_iter().flat_map(|file| text(file).lines()).filter_map(gradle_artifact));
+    names.extend(GRADLE.into_iter().flat_map(|file| text(file).lines()).filter_map(gradle_artifact));
     names.extend(text("prisma/schema.prisma").lines().filter_map(prisma_provider));
     names
 }

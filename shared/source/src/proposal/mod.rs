@@ -14,7 +14,11 @@ use pontoon_api::data::services::{AttachTo, CreateService, Kind};
 use pontoon_api::manifest::{Variable, default_size, initial_scale};
 use pontoon_model::{AppName, InvalidName, Language, Release, SettingKey, SettingOrigin, Size};
 
-use crate::{Detected, History, Inspection, dotenv, ruby};
+use crate::detect::Detected;
+use crate::history::History;
+use crate::inspect::Inspection;
+use crate::note::listed;
+use crate::{dotenv, ruby};
 
 /// A kind of database, and its drivers. Of the SQL databases, the first that fits is taken.
 const DRIVERS: [(&str, &str); 4] = [
@@ -292,7 +296,7 @@ pub fn describe(proposal: &Proposal, app: &AppName) -> Result<Vec<(String, Strin
     }
     let secrets = Vec::from_iter(proposal.secrets.keys().chain(&proposal.generated));
     if !secrets.is_empty() {
-        add("secrets", format!("{} (generated)", crate::listed(&secrets)));
+        add("secrets", format!("{} (generated)", listed(&secrets)));
     }
     add("memory", proposal.memory.to_string());
     Ok(rows)

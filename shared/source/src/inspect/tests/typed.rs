@@ -1,7 +1,7 @@
 //! Files as people type and name them.
 
-use super::{Files, Inspection};
 use crate::detect;
+use crate::inspect::{Files, Inspection};
 
 /// The runtime, commands and notes, or the refusal.
 #[track_caller]

@@ -1,0 +1,33 @@
+//! What an app's earlier releases mean for its next one.
+
+use std::collections::BTreeSet;
+
+use pontoon_model::{AppName, MemoryBytes, Runtime, StoredSettings};
+
+/// What detection needs to know about the app's earlier releases.
+#[derive(Debug, Clone, Default)]
+pub struct History {
+    /// What the last release was built with.
+    pub runtime: Option<Runtime>,
+    /// `None` if no release is live.
+    pub live_has_web: Option<bool>,
+    /// Whether it keeps the behaviour of versions that knew neither the files nor the build hooks of other platforms.
+    pub ignores_platform_files: bool,
+    /// For the commands in notes.
+    pub app: Option<AppName>,
+    pub stored: StoredSettings,
+    /// The names of those that it has.
+    pub variables: BTreeSet<String>,
+    /// The commands of the cron jobs that were set for it outside of its source.
+    pub jobs: Vec<String>,
+    /// Whether it keeps the behaviour of version 1.0, which had no defaults for frameworks and pruned less.
+    pub keeps_former_defaults: bool,
+    /// Whether agents of version 1.0 may have to build or run it.
+    pub is_below_level_7: bool,
+    /// That of its `web`, if somebody has scaled that.
+    pub memory: Option<MemoryBytes>,
+    /// What the largest host and its project's quota allow.
+    pub most_memory: Option<MemoryBytes>,
+    /// In Unix milliseconds. Without it, no end of life is named.
+    pub now: Option<u64>,
+}

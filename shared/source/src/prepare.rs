@@ -1,0 +1,68 @@
+//! Takes an archive through all steps: conversion, inspection and detection.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use pontoon_model::Runtime;
+use tempfile::NamedTempFile;
+
+use crate::archive::{convert, without_top_folder};
+use crate::detect::{Detected, detect};
+use crate::error::SourceError;
+use crate::history::History;
+use crate::inspect::{Inspection, inspect_file};
+use crate::plan::has_plan;
+
+/// An uploaded source.
+#[derive(Debug)]
+pub struct Prepared {
+    pub inspection: Inspection,
+    pub detected: Detected,
+    /// What to store instead of the upload, if that has another form.
+    pub converted: Option<NamedTempFile>,
+    /// The folder that was around all files.
+    pub top_folder: Option<String>,
+}
+
+/// Converts, inspects and detects the source in `upload`.
+pub fn prepare(upload: &Path, history: &History) -> Result<Prepared, SourceError> {
+    let converted = convert(upload)?;
+    let archive = converted.as_ref().map_or(upload, |file| file.path());
+    let inspection = inspect_file(archive)?;
+    let detected = detect(&inspection, history);
+    // Archives of GitHub have such a folder. But `public/index.html` alone is a site.
+    let Some(folder) = inspection.only_folder().filter(|_| detected.is_err()) else {
+        return Ok(Prepared { detected: detected?, inspection, converted, top_folder: None });
+    };
+    let unwrapped = without_top_folder(upload, archive)?;
+    let top_folder = Some(folder.to_owned());
+    let (inspection, detected) = examine(unwrapped.path(), history)?;
+    Ok(Prepared { inspection, detected, converted: Some(unwrapped), top_folder })
+}
+
+/// Inspects the archive at `path` and detects how its app is built and starts.
+pub fn examine(path: &Path, history: &History) -> Result<(Inspection, Detected), SourceError> {
+    let inspection = inspect_file(path)?;
+    let detected = detect(&inspection, history)?;
+    Ok((inspection, detected))
+}
+
+/// Adds the plan to the variables of a build that a released version has queued, or that repeats one of its releases.
+pub fn complete_plan(source: &Path, runtime: &Runtime, env: &mut BTreeMap<String, String>) -> Result<(), SourceError> {
+    let language = runtime.name().split('-').next().unwrap_or_default();
+    let is_plain_python = language == "python" && !env.contains_key(Runtime::ASSETS);
+    if env.contains_key(Runtime::PLANNED) || !has_plan(language) || is_plain_python {
+        return Ok(());
+    }
+    let files = inspect_file(source)?;
+    let detect_with = |ignores_platform_files| {
+        let (runtime, former) = (Some(runtime.clone()), History { keeps_former_defaults: true, ..History::default() });
+        detect(&files, &History { runtime, is_below_level_7: true, ignores_platform_files, ..former })
+    };
+    let reads_platform_files = Runtime::has_own_steps(env);
+    let detected = detect_with(!reads_platform_files).or_else(|_| detect_with(reads_platform_files))?;
+    for (name, value) in detected.plan.variables() {
+        env.entry(name).or_insert(value);
+    }
+    Ok(())
+}
