@@ -21,7 +21,7 @@ use serde::Serialize;
 use tokio::net::TcpListener;
 
 use crate::handover::{Progress, Purpose};
-use crate::proxy::client::listen::{self, Inherited};
+use crate::listen::{self, Inherited};
 use crate::proxy::ports::PortStatuses;
 use crate::proxy::request::health;
 use crate::readiness::Readiness;

@@ -1,11 +1,11 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use pontoon_kit::{LockError, PkiError};
-use pontoon_model::BalancerName;
-
-use crate::handover::HandoverError;
+use pontoon_model::wire::WireError;
+use pontoon_model::{BalancerName, RouteVersion};
 
 /// Why a balancer cannot run.
 #[derive(Debug, thiserror::Error)]
@@ -57,4 +57,34 @@ pub enum BalancerError {
     /// A part ended that must run as long as the process. The process ends too and is restarted.
     #[error("{part} stopped unexpectedly; the log above says why, and a restart is safe")]
     Ended { part: &'static str },
+}
+
+/// Why a process did not take over. The running one continues.
+#[derive(Debug, thiserror::Error)]
+pub enum HandoverError {
+    #[error("the balancer that runs on this data folder refuses to hand over: {why}")]
+    Refused { why: String },
+    #[error("the other process closed the connection")]
+    Closed,
+    #[error("cannot communicate with the other process")]
+    Io(#[from] io::Error),
+    #[error("cannot read the other process's message; is its version too different from this one's?")]
+    Unreadable(#[from] WireError),
+    #[error("the other process sent an unexpected message: {said}")]
+    Unexpected { said: String },
+    #[error("the other process did not answer within {} s", .0.as_secs())]
+    Slow(Duration),
+    /// The table on disk is older than that of the running process.
+    #[error("the table on disk has version {have}, and the running process uses version {wanted}: is the disk full?")]
+    Behind {
+        have: RouteVersion,
+        /// In the memory of the running process.
+        wanted: RouteVersion,
+    },
+}
+
+impl HandoverError {
+    pub(crate) fn unexpected(said: &impl std::fmt::Debug) -> Self {
+        Self::Unexpected { said: format!("{said:?}") }
+    }
 }

@@ -12,11 +12,13 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::deaths::Deaths;
 use crate::hosts::Hosts;
-use crate::proxy::ports::settle::SETTLED;
-use crate::proxy::upstream::deaths::Deaths;
 use crate::table::{Failure, Servo};
 
+/// If a TCP connection ends later than this, the servo decided so, even without a byte sent. Protocols that disconnect
+/// silent clients wait for seconds, while a port proxy notices within milliseconds that it was refused.
+pub(crate) const SETTLED: Duration = Duration::from_secs(1);
 /// Backoff between two checks of a servo: a restarted one is back within a second, and one that is gone leaves the
 /// table.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);

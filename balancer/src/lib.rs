@@ -10,12 +10,14 @@ mod active;
 mod admin;
 mod balancer;
 mod config;
+mod deaths;
 mod error;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod handover;
 mod health;
 mod hosts;
+mod listen;
 mod millis;
 mod names;
 pub mod peers;
@@ -33,8 +35,8 @@ mod tail;
 pub use access_log::{AccessLogConfig, Format};
 pub use balancer::{Balancer, check};
 pub use config::{Config, ConfigError, Http1};
-pub use error::BalancerError;
-pub use handover::{HandoverError, ReloadError, Respawn, reload};
+pub use error::{BalancerError, HandoverError};
+pub use handover::{ReloadError, Respawn, reload};
 pub use proxy::client::trusted::TrustedProxies;
 
 pontoon_model::kinds!(Balancer);

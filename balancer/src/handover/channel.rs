@@ -16,7 +16,8 @@ use tokio::io::Interest;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use super::{HandoverError, REPLY_TIMEOUT};
+use super::REPLY_TIMEOUT;
+use crate::error::HandoverError;
 
 /// File descriptors per message; the system allows up to 253.
 pub(super) const MAX_DESCRIPTORS: usize = 64;

@@ -21,11 +21,7 @@ pub use reload::{ReloadError, Respawn, reload};
 pub(crate) use socket::{HandoverSocket, Offer};
 pub(crate) use takeover::Takeover;
 
-use std::io;
 use std::time::Duration;
-
-use pontoon_model::RouteVersion;
-use pontoon_model::wire::WireError;
 
 /// Name of the socket in the data folder.
 const SOCKET: &str = "handover.sock";
@@ -34,42 +30,12 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the new process to become ready: loading a table of a million servos takes seconds.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Why a process did not take over. The running one continues.
-#[derive(Debug, thiserror::Error)]
-pub enum HandoverError {
-    #[error("the balancer that runs on this data folder refuses to hand over: {why}")]
-    Refused { why: String },
-    #[error("the other process closed the connection")]
-    Closed,
-    #[error("cannot communicate with the other process")]
-    Io(#[from] io::Error),
-    #[error("cannot read the other process's message; is its version too different from this one's?")]
-    Unreadable(#[from] WireError),
-    #[error("the other process sent an unexpected message: {said}")]
-    Unexpected { said: String },
-    #[error("the other process did not answer within {} s", .0.as_secs())]
-    Slow(Duration),
-    /// The table on disk is older than that of the running process.
-    #[error("the table on disk has version {have}, and the running process uses version {wanted}: is the disk full?")]
-    Behind {
-        have: RouteVersion,
-        /// In the memory of the running process.
-        wanted: RouteVersion,
-    },
-}
-
-impl HandoverError {
-    fn unexpected(said: &impl std::fmt::Debug) -> Self {
-        Self::Unexpected { said: format!("{said:?}") }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::path::Path;
 
     use pontoon_kit::FolderLock;
-    use pontoon_model::BalancerName;
+    use pontoon_model::{BalancerName, RouteVersion};
     use pontoon_proto::BalancerAck;
     use tempfile::TempDir;
     use tokio::net::{UnixListener, UnixStream};
@@ -77,7 +43,7 @@ mod tests {
     use super::channel::Channel;
     use super::message::{HandoverReply, HandoverRequest};
     use super::*;
-    use crate::proxy::client::listen::bind;
+    use crate::listen::bind;
 
     const ACK: BalancerAck = BalancerAck { applied: RouteVersion(1), drained: RouteVersion(1) };
 

@@ -9,9 +9,10 @@ use pontoon_proto::{BalancerAck, BusyServos};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use super::Takeover;
 use super::channel::Channel;
 use super::message::{HandoverReply, HandoverRequest};
-use super::{HandoverError, Takeover};
+use crate::error::HandoverError;
 use crate::store::Store;
 use crate::table::Table;
 

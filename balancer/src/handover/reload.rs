@@ -11,8 +11,9 @@ use tokio::sync::watch;
 use super::channel::Channel;
 use super::message::{HandoverReply, HandoverRequest};
 use super::takeover::unexpected;
-use super::{HandoverError, PREPARE_TIMEOUT, SOCKET};
+use super::{PREPARE_TIMEOUT, SOCKET};
 use crate::config::Config;
+use crate::error::HandoverError;
 
 /// How to start a successor. It uses the program and the configuration that are installed then.
 #[derive(Debug, Clone)]

@@ -17,7 +17,8 @@ use tokio::task::JoinSet;
 
 use super::channel::{Channel, MAX_DESCRIPTORS};
 use super::message::{HandoverReply, HandoverRequest, Purpose};
-use super::{HandoverError, Link, PREPARE_TIMEOUT, REPLY_TIMEOUT, Respawn, SOCKET, reload};
+use super::{Link, PREPARE_TIMEOUT, REPLY_TIMEOUT, Respawn, SOCKET, reload};
+use crate::error::HandoverError;
 
 /// What a process gets when it takes over.
 #[derive(Debug)]

@@ -11,8 +11,9 @@ use tokio::net::UnixStream;
 
 use super::channel::Channel;
 use super::message::{HandoverReply, HandoverRequest, Purpose};
-use super::{HandoverError, PREPARE_TIMEOUT, REPLY_TIMEOUT, SOCKET};
+use super::{PREPARE_TIMEOUT, REPLY_TIMEOUT, SOCKET};
 use crate::error::BalancerError;
+use crate::error::HandoverError;
 
 /// A running process that is handing over.
 #[derive(Debug)]

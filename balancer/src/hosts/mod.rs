@@ -19,7 +19,7 @@ use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::proxy::client::listen;
+use crate::listen;
 use crate::table::Servo;
 
 /// A servo that does not accept within this time is skipped: hosts of a site are near.

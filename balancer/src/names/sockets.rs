@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 use super::Responder;
 use super::answer::Transport;
 use super::limit::{RateLimit, Verdict};
+use crate::listen;
 use crate::millis;
-use crate::proxy::client::listen;
 
 /// In bytes. A query has one name and a few options.
 const MAX_QUERY: usize = 1024;

@@ -1,11 +1,15 @@
 //! Carries requests and responses between clients and servos.
 //!
-//! [`worker`] accepts connections and [`client::connection`] detects their protocol. [`request::pipeline`] sends a
-//! request to one servo after another, in the order that [`request::attempts`] gives, over one of two transports:
-//! [`fast`] for plain HTTP/1.1 and [`upstream::exchange`] (hyper) for everything else. [`ports`] carries TCP that is
-//! not HTTP, [`hop`] requests between sites.
+//! [`accept`] runs each [`worker`], and [`connection`] detects the protocol of a connection. [`request::pipeline`]
+//! sends a request to one servo after another, in the order that [`request::attempts`] gives, over one of two
+//! transports: [`fast`] for plain HTTP/1.1 and [`request::exchange`] (hyper) for everything else. [`ports`] carries TCP
+//! that is not HTTP, [`hop`] requests between sites.
 
+mod accept;
+mod buffers;
 pub(crate) mod client;
+mod connection;
+mod date;
 mod fast;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
@@ -13,7 +17,7 @@ mod hop;
 mod patience;
 pub(crate) mod ports;
 pub(crate) mod request;
-pub(crate) mod upstream;
+mod upstream;
 mod worker;
 
 use std::io;
@@ -29,21 +33,20 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::access_log::AccessLog;
 use crate::config::Config;
+use crate::deaths::Deaths;
 use crate::error::BalancerError;
 use crate::handover::Purpose;
 use crate::health::Watcher;
 use crate::hosts::Hosts;
+use crate::listen::{self, Inherited};
 use crate::peers::offer::{PeerConnection, WorkerSenders};
 use crate::readiness::Readiness;
 use crate::table::Table;
 use crate::tail::SharedTails;
-use client::connection::Kind;
+use accept::Listener;
 use client::connection_limit::ConnectionLimit;
-use client::listen::Inherited;
-use hop::Peering;
-use request::rules::ListenPorts;
-use upstream::deaths::Deaths;
-use worker::{Listener, Shared};
+use connection::Kind;
+use worker::{ListenPorts, Peering, Shared};
 
 /// A proxy whose sockets are open, so that nothing can fail any more, and which does not accept yet.
 pub(crate) struct Prepared {
@@ -174,7 +177,7 @@ impl Prepared {
                 .name(format!("balancer-{worker}"))
                 // If the receiver is gone, nobody waits for the result. A panic drops `done`, which the receiver
                 // notices.
-                .spawn(move || drop(done.send(worker::run(listeners, peer_connections, shared, shutdown))))
+                .spawn(move || drop(done.send(accept::run(listeners, peer_connections, shared, shutdown))))
                 .map_err(|source| BalancerError::Start { worker, source })?;
             workers.push(ended);
         }
@@ -212,7 +215,7 @@ fn listen_on(
     inherited: Vec<TcpListener>,
 ) -> Result<(SocketAddr, Vec<TcpListener>), BalancerError> {
     let wrap = |source| BalancerError::Listen { address, source };
-    let listeners = client::listen::listen(address, count, inherited).map_err(wrap)?;
+    let listeners = listen::listen(address, count, inherited).map_err(wrap)?;
     let bound = listeners[0].local_addr().map_err(wrap)?;
     Ok((bound, listeners))
 }

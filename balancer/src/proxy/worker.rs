@@ -1,55 +1,44 @@
-//! A worker: a thread with its own runtime, listeners, client connections and connection pool.
+//! The state of a worker: its client connections, pools and buffers. [`accept`](super::accept) runs its thread.
 
 use std::cell::{Cell, RefCell};
-use std::io;
 use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::TokioTimer;
 use pontoon_kit::CancellationToken;
+use pontoon_relay::Relays;
 use slab::Slab;
-use tokio::net::TcpListener;
-use tokio::sync::mpsc;
-use tokio::task::LocalSet;
-use tokio::time::{self, Instant, MissedTickBehavior};
+use tokio::time::{self, MissedTickBehavior};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::TaskTracker;
 
-use super::fast::BufferPool;
-use super::hop::{self, Peering};
 use crate::access_log::AccessLog;
 use crate::config::Http1;
+use crate::deaths::Deaths;
 use crate::health::Watcher;
 use crate::hosts::Hosts;
 use crate::millis;
 use crate::peers::links;
-use crate::peers::offer::PeerConnection;
+use crate::peers::offer::WorkerSenders;
+use crate::proxy::buffers::BufferPool;
 use crate::proxy::client::activity::{Activity, Shutdown};
-use crate::proxy::client::connection::{self, Kind};
 use crate::proxy::client::connection_limit::ConnectionLimit;
-use crate::proxy::client::listen;
 use crate::proxy::client::local::{LocalExecutor, ResponseExecutor};
+use crate::proxy::client::splice::PipePool;
 use crate::proxy::client::trusted::TrustedProxies;
-use crate::proxy::request::date::Date;
-use crate::proxy::request::rules::ListenPorts;
-use crate::proxy::upstream::deaths::Deaths;
+use crate::proxy::date::Date;
+use crate::proxy::upstream::links::Links;
 use crate::proxy::upstream::pool::Pool;
-use crate::proxy::upstream::splice::PipePool;
 use crate::readiness::Readiness;
 use crate::secrets::CookieKeys;
 use crate::table::Table;
 
 /// How long requests in flight may take after a stop: the same as controllers grant to servos.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// After a handover, how long an HTTP/1 connection may wait for a last request. Connections in use get one sooner.
-const HANDOVER_LINGER: Duration = Duration::from_secs(10);
-/// The same without a handover. Nobody can connect until the next start, so it is as short as active clients allow.
-const SHUTDOWN_LINGER: Duration = Duration::from_secs(1);
 /// Largest request head: enough for a page of cookies.
 pub(crate) const MAX_HEAD_BYTES: usize = 32 * 1024;
 /// Headers per request. High, because their total size is limited anyway.
@@ -58,8 +47,6 @@ const MAX_HEADERS: usize = 1_000;
 const BUFFER_BYTES: usize = 64 * 1024;
 /// How often connections and pools are checked; their timeouts are many seconds.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// After a failed accept (no file descriptors left): time for some connections to end.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// When the connection limit is reached, each sweep closes one in this many of a worker's connections, those idle for
 /// longest, if they were idle for at least [`MIN_EVICTION_IDLE`]. Not all of them, since they would all reconnect at
@@ -96,6 +83,19 @@ pub(crate) struct Shared {
     pub(crate) peering: Peering,
 }
 
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ListenPorts {
+    pub(crate) plain: u16,
+    pub(crate) tls: Option<u16>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Peering {
+    pub(crate) relays: Relays,
+    /// Passes connections that peers have opened to workers.
+    pub(crate) worker_senders: WorkerSenders,
+}
+
 pub(crate) struct Worker {
     shared: Shared,
     shutting_down: Cell<bool>,
@@ -106,7 +106,7 @@ pub(crate) struct Worker {
     pub(crate) http1: http1::Builder,
     pub(crate) http2: http2::Builder<ResponseExecutor>,
     pub(crate) http2_for_peers: http2::Builder<LocalExecutor>,
-    pub(crate) links: Rc<hop::links::Links>,
+    pub(crate) links: Rc<Links>,
     /// When an unreadable response of a servo was last logged.
     pub(crate) unreadable_logged_at: Cell<Option<std::time::Instant>>,
     activities: RefCell<Slab<Weak<Activity>>>,
@@ -114,42 +114,6 @@ pub(crate) struct Worker {
     /// Connections that switched to another protocol, such as WebSocket.
     pub(crate) tunnels: TaskTracker,
     pub(crate) close_tunnels: CancellationToken,
-}
-
-pub(crate) struct Listener {
-    pub(crate) socket: std::net::TcpListener,
-    pub(crate) kind: Kind,
-}
-
-/// Serves connections of `listeners` until `shutdown`, then waits for requests in flight. Blocks its thread.
-pub(crate) fn run(
-    listeners: Vec<Listener>,
-    peer_connections: mpsc::UnboundedReceiver<PeerConnection>,
-    shared: Shared,
-    shutdown: CancellationToken,
-) -> io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let worker = Rc::new(Worker::new(shared));
-    LocalSet::new().block_on(&runtime, async move {
-        let listen = |one: Listener| Ok((TcpListener::from_std(one.socket)?, one.kind));
-        let listeners = listeners.into_iter().map(listen).collect::<io::Result<Vec<_>>>()?;
-        tokio::select! {
-            _ = join_all(listeners.iter().map(|(listener, kind)| worker.accept(listener, *kind))) => {}
-            () = hop::serve::receive_connections(&worker, peer_connections) => {}
-            () = worker.sweep() => {}
-            () = shutdown.cancelled() => {}
-        }
-        let handed_over = worker.handed_over.is_cancelled();
-        worker.shutting_down.set(true);
-        worker.stop_accepting(listeners, if handed_over { HANDOVER_LINGER } else { SHUTDOWN_LINGER }).await;
-        let started = Instant::now();
-        worker.finish().await;
-        // Without a successor process they are closed at once: they might never end by themselves.
-        worker
-            .end_tunnels(if handed_over { DRAIN_TIMEOUT.saturating_sub(started.elapsed()) } else { Duration::ZERO })
-            .await;
-        Ok(())
-    })
 }
 
 impl Deref for Worker {
@@ -161,7 +125,7 @@ impl Deref for Worker {
 }
 
 impl Worker {
-    fn new(shared: Shared) -> Self {
+    pub(super) fn new(shared: Shared) -> Self {
         let mut http1 = http1::Builder::new();
         http1
             .timer(TokioTimer::new())
@@ -202,6 +166,10 @@ impl Worker {
         self.shutting_down.get()
     }
 
+    pub(super) fn begin_shutdown(&self) {
+        self.shutting_down.set(true);
+    }
+
     pub(crate) fn cookies(&self) -> Arc<CookieKeys> {
         self.table.secrets().cookies()
     }
@@ -228,24 +196,7 @@ impl Worker {
         self.activities.borrow().iter().filter_map(|(_, activity)| activity.upgrade()).collect()
     }
 
-    async fn accept(self: &Rc<Self>, listener: &TcpListener, kind: Kind) {
-        loop {
-            // No limit for peers: each connection carries requests of many clients.
-            let permit = if kind == Kind::Peer { None } else { self.connection_limit.permit().await };
-            match listener.accept().await {
-                Ok((stream, peer)) => {
-                    self.connections.spawn_local(connection::serve(self.clone(), stream, peer, kind, permit));
-                }
-                Err(error) if is_aborted_connection(&error) => {}
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept connections; trying again in {ACCEPT_PAUSE:?}");
-                    time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
-        }
-    }
-
-    async fn sweep(&self) {
+    pub(super) async fn sweep(&self) {
         let mut ticks = time::interval(SWEEP_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -274,15 +225,9 @@ impl Worker {
         all.iter().take(share).for_each(|(_, activity)| activity.request_shutdown(Shutdown::Graceful));
     }
 
-    /// Stops accepting. If an idle HTTP/1 connection were closed now, its client might just be sending a request. So
-    /// each has `linger` to send one more, and the response closes the connection.
-    async fn stop_accepting(self: &Rc<Self>, listeners: Vec<(TcpListener, Kind)>, linger: Duration) {
-        for (listener, kind) in listeners {
-            // Closing the listener would reset them, and a successor process may not have inherited this socket.
-            for (stream, peer) in listen::accept_backlog(listener) {
-                self.connections.spawn_local(connection::serve(self.clone(), stream, peer, kind, None));
-            }
-        }
+    /// If an idle HTTP/1 connection were closed now, its client might just be sending a request. So each has `linger`
+    /// to send one more, and the response closes the connection.
+    pub(super) async fn await_last_requests(&self, linger: Duration) {
         // HTTP/2 tells the client which request was the last, so it needs no such wait.
         self.open_connections()
             .iter()
@@ -296,7 +241,7 @@ impl Worker {
     }
 
     /// Waits for tunnels to end by themselves and closes them after `grace`.
-    async fn end_tunnels(&self, grace: Duration) {
+    pub(super) async fn end_tunnels(&self, grace: Duration) {
         self.tunnels.close();
         if time::timeout(grace, self.tunnels.wait()).await.is_err() {
             tracing::info!("closing {} tunnel(s) that are still open", self.tunnels.len());
@@ -307,7 +252,7 @@ impl Worker {
     }
 
     /// Closes idle connections and waits for requests in flight.
-    async fn finish(&self) {
+    pub(super) async fn finish(&self) {
         self.open_connections().iter().for_each(|activity| activity.request_shutdown(Shutdown::Graceful));
         self.connections.close();
         if time::timeout(DRAIN_TIMEOUT, self.connections.wait()).await.is_err() {
@@ -317,12 +262,4 @@ impl Worker {
             );
         }
     }
-}
-
-/// The client disconnected before its connection was accepted.
-pub(crate) fn is_aborted_connection(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset
-    )
 }

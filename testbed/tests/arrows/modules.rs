@@ -84,6 +84,20 @@ const SOURCE: &[&[&str]] = &[
     &["prepare", "proposal", "pack_scope", "pack", "commit"],
 ];
 
+/// The modules of `balancer`, lowest first.
+const BALANCER: &[&[&str]] = &[
+    // What knows no routes. The configuration names the proxies that are trusted as clients.
+    &["error", "millis", "status", "sources", "secrets", "tail", "access_log", "peers", "proxy::client", "config"],
+    // The tables, and what is known of servos and hosts.
+    &["table", "store", "report", "readiness", "handover", "listen", "hosts", "deaths", "health", "names"],
+    // What a worker has.
+    &["proxy::buffers", "proxy::date", "proxy::patience", "proxy::upstream", "proxy::worker"],
+    // What it does.
+    &["proxy::request", "proxy::fast", "proxy::hop", "proxy::ports", "proxy::connection", "proxy::accept"],
+    // What wires them.
+    &["proxy::fuzzing", "proxy", "admin", "session", "active", "balancer", "fuzzing"],
+];
+
 /// The folders of the agent's `runtime::docker`, lowest first. Each adds methods to `DockerRuntime`, whose calls the
 /// test cannot see.
 const DOCKER: &[&str] = &["engine", "storage", "containers", "network", "images", "servos", "builds"];
@@ -179,6 +193,11 @@ fn modules_of_the_agent_use_only_those_below() {
 #[test]
 fn modules_of_the_source_use_only_those_below() {
     check("shared/source/src", SOURCE);
+}
+
+#[test]
+fn modules_of_the_balancer_use_only_those_below() {
+    check("balancer/src", BALANCER);
 }
 
 #[test]

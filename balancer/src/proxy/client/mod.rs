@@ -1,17 +1,21 @@
-//! The client's side of a connection: accepting it, its protocol, its limits and timeouts.
+//! The client's side of a connection: its address, its socket, the bodies that it sends, its limits and timeouts.
 
 pub(crate) mod activity;
-pub(crate) mod connection;
 pub(crate) mod connection_limit;
-pub(crate) mod listen;
 pub(crate) mod local;
 pub(crate) mod proxy_protocol;
+pub(crate) mod request_body;
+pub(crate) mod shutdown;
+pub(crate) mod splice;
 pub(crate) mod trusted;
 pub(crate) mod write_timeout;
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::ops::Range;
+
+/// What every HTTP/2 connection without TLS begins with (RFC 9113, 3.4).
+pub(crate) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// A client, as known for the lifetime of its connection.
 pub(crate) struct Client {

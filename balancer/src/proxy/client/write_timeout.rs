@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::proxy::client::activity::Activity;
-use crate::proxy::upstream::splice::Pipe;
+use crate::proxy::client::splice::Pipe;
 
 /// The timeout is set through [`Activity::set_write_timeout`].
 pub(crate) struct ClientSocket {

@@ -16,10 +16,11 @@ use super::answer::{self, Answer};
 use super::{Connection, RequestTraits, Stream};
 use crate::peers::Peer;
 use crate::proxy::request::attempts::Attempts;
-use crate::proxy::request::forward::RequestContext;
+use crate::proxy::request::context::RequestContext;
 use crate::proxy::request::pages::Page;
 use crate::proxy::request::pipeline::{Delivered, Failure, Transport};
-use crate::proxy::upstream::pool::{self, RawConnection};
+use crate::proxy::upstream::ending;
+use crate::proxy::upstream::pool::RawConnection;
 use crate::table::{Failure as Fault, Route, Servo, ServoKey};
 
 /// Largest response head, as on the hyper path. Informational responses (1xx) before it may have the same size in
@@ -88,7 +89,9 @@ impl<S: Stream> Transport for Carrier<'_, '_, S> {
             Err(error) if error.is_local_fault() => return Err(Failure::Stop(Stop::Page(Page::NoRoom))),
             Err(error) => {
                 tracing::debug!(servo = %servo.id, address = %servo.address, %error, "cannot connect");
-                return Err(Failure::Servo(broken.map_or(Fault::Unreached, |raw| pool::fault_if_refused(&raw.stream))));
+                return Err(Failure::Servo(
+                    broken.map_or(Fault::Unreached, |raw| ending::fault_if_refused(&raw.stream)),
+                ));
             }
         };
         let answer = self.connection.send(context, &mut raw.stream, first_byte, traits).await?;

@@ -9,7 +9,6 @@
 //! `tests/it/differential.rs` compares them.
 
 mod answer;
-mod buffers;
 mod carry;
 mod chunks;
 #[cfg(feature = "fuzzing")]
@@ -34,19 +33,17 @@ use tokio_util::io::poll_read_buf;
 
 use super::worker::{MAX_HEAD_BYTES, Worker};
 use crate::access_log::RequestInfo;
-use crate::proxy::client::Client;
+use crate::proxy::buffers::Buffers;
 use crate::proxy::client::activity::{Activity, Shutdown};
-use crate::proxy::client::connection::PREFACE;
 use crate::proxy::client::write_timeout::ClientSocket;
+use crate::proxy::client::{Client, PREFACE};
 use crate::proxy::request::attempts::Attempts;
 use crate::proxy::request::authority;
-use crate::proxy::request::forward::{RequestContext, protocol};
+use crate::proxy::request::context::{RequestContext, protocol};
 use crate::proxy::request::members::{self, Gate};
 use crate::proxy::request::pages::Page;
 use crate::proxy::request::pipeline::{self, Completion};
 use crate::proxy::request::rules::{self, RequestMeta};
-pub(crate) use buffers::BufferPool;
-use buffers::Buffers;
 use carry::{Carrier, Stop};
 use request::{Head, Method};
 use scan::Scan;

@@ -14,8 +14,9 @@ use super::answer::Framing;
 use super::carry::Carried;
 use super::chunks::{Chunks, Piece};
 use super::head::{put_header, put_status};
-use super::{Buffers, Connection, Flow, RequestTraits, Stream};
-use crate::proxy::request::forward::RequestContext;
+use super::{Connection, Flow, RequestTraits, Stream};
+use crate::proxy::buffers::Buffers;
+use crate::proxy::request::context::RequestContext;
 use crate::proxy::request::pages::Page;
 use crate::proxy::request::pipeline::{Completion, Delivered};
 

@@ -11,18 +11,19 @@ use pontoon_model::ServoId;
 use tokio::time;
 
 use super::header::{HopRequest, Outcome};
-use super::links::OpenLink;
-use super::pulse::Pulse;
 use crate::peers::Peer;
 use crate::peers::links::HOP;
+use crate::proxy::client::request_body::{MAX_KEPT, RequestBody};
 use crate::proxy::request::attempts::Attempts;
-use crate::proxy::request::forward::RequestContext;
+use crate::proxy::request::attempts::Responder;
+use crate::proxy::request::context::RequestContext;
+use crate::proxy::request::exchange::{Answer, ClientFault, Exchange, Failure, ResponseTimeouts};
 use crate::proxy::request::headers;
 use crate::proxy::request::pages::Page;
-use crate::proxy::request::pipeline::{Delivered, Responder, Transport as _};
-use crate::proxy::request::request_body::{MAX_KEPT, RequestBody};
-use crate::proxy::upstream::exchange::{Answer, ClientFault, Exchange, Failure, ResponseTimeouts};
+use crate::proxy::request::pipeline::{Delivered, Transport as _};
+use crate::proxy::upstream::links::OpenLink;
 use crate::proxy::upstream::pool::Sender;
+use crate::proxy::upstream::pulse::Pulse;
 use crate::table::{Failure as Fault, Route};
 
 /// Extra time, so that the peer reports a servo's timeout before ours passes: it knows which servo it was.

@@ -25,16 +25,17 @@ use crate::peers::links::{HOP, PROBE_VALUE, Stream};
 use crate::peers::offer::PeerConnection;
 use crate::proxy::client::Client;
 use crate::proxy::client::activity::{Activity, Serving};
-use crate::proxy::client::connection::{drive, unless_shut_down};
+use crate::proxy::client::shutdown::{drive, unless_shut_down};
 use crate::proxy::request::attempts::Attempts;
 use crate::proxy::request::authority;
-use crate::proxy::request::forward::{RequestContext, with_body};
+use crate::proxy::request::context::RequestContext;
+use crate::proxy::request::exchange::{Answer, Exchange, Origin};
+use crate::proxy::request::forward::with_body;
 use crate::proxy::request::headers;
 use crate::proxy::request::pages::Page;
 use crate::proxy::request::pipeline::{self, Completion, Delivered};
 use crate::proxy::request::response_body::ResponseBody;
 use crate::proxy::request::tunnel;
-use crate::proxy::upstream::exchange::{Answer, Exchange, Origin};
 use crate::proxy::worker::Worker;
 
 /// Status for a servo's 2xx response to an upgrade request: in HTTP/2, a 2xx would mean that the protocol was switched.

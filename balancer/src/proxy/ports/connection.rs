@@ -11,10 +11,10 @@ use tokio::io::copy_bidirectional;
 use tokio::net::TcpStream;
 use tokio::time::{self, Instant};
 
-use super::listener::{ConnectionPermit, Shared};
 use super::{header, reach};
 use crate::proxy::client::activity::HEADER_TIMEOUT;
 use crate::proxy::client::proxy_protocol;
+use crate::proxy::ports::port::{ConnectionPermit, Shared};
 use crate::proxy::upstream::progress::{CHECK_INTERVAL, Metered, Progress, abandoned};
 use crate::proxy::worker::DRAIN_TIMEOUT;
 use crate::table::Servo;

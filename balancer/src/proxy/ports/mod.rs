@@ -7,8 +7,9 @@
 mod connection;
 mod header;
 mod listener;
+mod port;
 mod reach;
-pub(crate) mod settle;
+mod settle;
 mod sockets;
 
 use std::collections::BTreeMap;
@@ -30,11 +31,11 @@ use crate::access_log::AccessLog;
 use crate::handover::Purpose;
 use crate::health::Watcher;
 use crate::hosts::Hosts;
-use crate::proxy::client::listen::{self, Inherited};
+use crate::listen::{self, Inherited};
 use crate::proxy::client::trusted::TrustedProxies;
 use crate::table::{PortEntry, Table};
 use listener::Listener;
-pub(crate) use listener::Status;
+pub(crate) use port::Status;
 pub(crate) use sockets::Sockets;
 
 /// How often to retry a port that could not be opened: another process may have released it.

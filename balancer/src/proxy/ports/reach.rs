@@ -8,10 +8,10 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::{self, Instant};
 
-use super::listener::Shared;
 use super::settle;
 use crate::proxy::client::connection_limit;
 use crate::proxy::patience::Patience;
+use crate::proxy::ports::port::Shared;
 use crate::proxy::request::attempts::{FIRST_PAUSE, LONGEST_PAUSE};
 use crate::table::{Failure, InFlight, Picked, Route, Servo, ServoFilter};
 

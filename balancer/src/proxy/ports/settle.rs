@@ -12,11 +12,9 @@ use pontoon_model::ServoId;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
+use crate::health::SETTLED;
 use crate::proxy::upstream::progress::Progress;
 
-/// If the connection ends later than this, the servo decided so, even without a byte sent. Protocols that disconnect
-/// silent clients wait for seconds, while a port proxy notices within milliseconds that it was refused.
-pub(crate) const SETTLED: Duration = Duration::from_secs(1);
 /// How long a client's first bytes are held back, on top of the time that connecting took: a close needs as long to
 /// arrive as the accept did. docker-proxy takes up to 4 ms to be refused itself, and 22 ms while eight other processes
 /// compete for its only core.

@@ -8,20 +8,19 @@ use pontoon_kit::Backoff;
 use pontoon_model::{NoServo, ServoId, SiteName};
 use tokio::time::{self, Instant};
 
+use crate::deaths::Suspicion;
 use crate::health;
 use crate::peers::Peer;
 use crate::proxy::patience::Patience;
-use crate::proxy::request::forward::RequestContext;
+use crate::proxy::request::context::RequestContext;
 use crate::proxy::request::pages::Page;
-use crate::proxy::request::pipeline::Responder;
-use crate::proxy::upstream::deaths::Suspicion;
 use crate::table::{Draw, Failure, InFlight, Picked, Route, Servo, ServoFilter, Target};
 
 /// A request is not sent to another servo once this many have died or timed out with it: the request itself is probably
 /// the cause. If other servos die without it, one more is allowed for each of them (docs/decisions/0024).
 const MAX_KILLED: usize = 3;
 /// How long to wait for such other deaths. Servos that lose their machine or network fail within a moment of each
-/// other, and the most recent deaths do not count yet ([`crate::proxy::upstream::deaths`]).
+/// other, and the most recent deaths do not count yet ([`crate::deaths`]).
 const OUTAGE_WAIT: Duration = Duration::from_millis(250);
 /// The same after timeouts. Whether a silent servo's machine is gone is known only when a new connection to it has
 /// timed out ([`crate::health`]).
@@ -52,6 +51,22 @@ pub(crate) enum Next {
     Servo(InFlight),
     /// A balancer of another site, which forwards the request to a servo there: to this one, if it is given.
     Peer(Arc<Peer>, Option<ServoId>),
+}
+
+pub(crate) enum Responder {
+    /// A servo that this balancer asked.
+    Servo(InFlight),
+    /// A servo that another site's balancer asked.
+    Peer { servo: ServoId, site: SiteName },
+}
+
+impl Responder {
+    pub(crate) fn servo(&self) -> ServoId {
+        match self {
+            Self::Servo(in_flight) => in_flight.servo().id,
+            Self::Peer { servo, .. } => *servo,
+        }
+    }
 }
 
 /// The state of a request's attempts.

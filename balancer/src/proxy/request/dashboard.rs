@@ -23,10 +23,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::proxy::client::Client;
 use crate::proxy::client::activity::UnreadBody;
+use crate::proxy::client::request_body::Source;
 use crate::proxy::request::headers;
 use crate::proxy::request::pages::Page;
 use crate::proxy::request::pipeline::Completion;
-use crate::proxy::request::request_body::Source;
 use crate::proxy::request::response_body::ResponseBody;
 use crate::proxy::worker::Worker;
 

@@ -1,7 +1,7 @@
 //! Handles one request through hyper: routes it, checks the app's rules, sends it to servos until one responds, and
 //! passes the response on.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use http::header::{HeaderValue, SET_COOKIE, STRICT_TRANSPORT_SECURITY};
@@ -11,28 +11,21 @@ use http_body::Body as _;
 use hyper::body::Incoming;
 
 use crate::access_log::{Pending, RequestInfo};
-use crate::proxy::client::Client;
 use crate::proxy::client::activity::Serving;
-use crate::proxy::client::trusted;
-use crate::proxy::request::access;
-use crate::proxy::request::attempts::Attempts;
+use crate::proxy::client::{Client, trusted};
+use crate::proxy::request::attempts::{Attempts, Responder};
 use crate::proxy::request::authority::{self, BadTarget};
-use crate::proxy::request::challenge;
 use crate::proxy::request::compress::{self, Coding};
-use crate::proxy::request::headers;
-use crate::proxy::request::health;
+use crate::proxy::request::context::{RequestContext, protocol};
+use crate::proxy::request::exchange::{Answer, Exchange, Origin};
 use crate::proxy::request::members::{self, Gate};
 use crate::proxy::request::pages::Page;
-use crate::proxy::request::pipeline::{self, Completion, Delivered, Responder};
+use crate::proxy::request::pipeline::{self, Completion, Delivered};
 use crate::proxy::request::response_body::{Lease, ResponseBody};
-use crate::proxy::request::rules::{self, ListenPorts, RequestMeta};
-use crate::proxy::request::tunnel;
-use crate::proxy::upstream::exchange::{Answer, Exchange, Origin};
-use crate::proxy::worker::Worker;
-use crate::table::Settings;
+use crate::proxy::request::rules::{self, RequestMeta};
+use crate::proxy::request::{access, challenge, headers, health, tunnel};
+use crate::proxy::worker::{ListenPorts, Worker};
 use crate::table::sign_in::Member;
-
-const UNREADABLE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Answers one request. `attempts`: what the fast path has already tried.
 pub(crate) async fn answer(
@@ -146,43 +139,12 @@ pub(crate) async fn answer(
     response
 }
 
-pub(crate) struct RequestContext<'a> {
-    pub(crate) worker: &'a Worker,
-    pub(crate) client: &'a Client,
-    pub(crate) settings: &'a Settings,
-    pub(crate) host: &'a str,
-}
-
-impl RequestContext<'_> {
-    /// Logs why a servo's response cannot be parsed, at most once a minute for each worker: an app may send many.
-    pub(crate) fn log_unreadable(&self, error: &dyn std::error::Error) {
-        let now = Instant::now();
-        let noted = self.worker.unreadable_logged_at.get();
-        if noted.is_none_or(|at| now.duration_since(at) >= UNREADABLE_LOG_INTERVAL) {
-            self.worker.unreadable_logged_at.set(Some(now));
-            tracing::warn!(host = self.host, %error, "a servo's response is not valid HTTP; it was answered with 502");
-        }
-    }
-}
-
 /// Sends a page of the balancer that belongs to no app.
 fn send(own: Response<Bytes>, serving: Serving, mut log: Option<Pending>) -> Response<ResponseBody> {
     if let Some(log) = &mut log {
         log.answered(own.status().as_u16(), None);
     }
     own.map(|text| ResponseBody::page(text, Completion { counted: None, log, serving }))
-}
-
-/// The protocol as written in the access log.
-pub(crate) fn protocol(version: Version, client: &Client) -> &'static str {
-    match (version, client.secure) {
-        (Version::HTTP_2, true) => "https/2",
-        (Version::HTTP_2, false) => "http/2",
-        (Version::HTTP_10, true) => "https/1.0",
-        (Version::HTTP_10, false) => "http/1.0",
-        (_, true) => "https/1.1",
-        (_, false) => "http/1.1",
-    }
 }
 
 /// Whether a servo changes the protocol although the client has not asked for that, or to none.

@@ -1,6 +1,6 @@
 //! Delivers one request to a servo, over either transport.
 //!
-//! [`crate::proxy::fast`] carries plain HTTP/1.1 from socket to socket, [`crate::proxy::upstream::exchange`] everything
+//! [`crate::proxy::fast`] carries plain HTTP/1.1 from socket to socket, [`crate::proxy::request::exchange`] everything
 //! else through hyper. This module decides which servo gets the request, what is retried, and what is counted and
 //! logged.
 
@@ -9,15 +9,15 @@ use std::time::Instant;
 
 use futures_util::future::LocalBoxFuture;
 use http::HeaderValue;
-use pontoon_model::{ServoId, SiteName};
+use pontoon_model::ServoId;
 
 use crate::access_log::Pending;
 use crate::peers::Peer;
 use crate::proxy::client::activity::Serving;
-use crate::proxy::request::attempts::{Attempts, Next};
-use crate::proxy::request::forward::RequestContext;
+use crate::proxy::request::attempts::{Attempts, Next, Responder};
+use crate::proxy::request::context::RequestContext;
 use crate::proxy::request::pages::Page;
-use crate::table::{Counted, Failure as Fault, InFlight, Route, Servo};
+use crate::table::{Counted, Failure as Fault, Route, Servo};
 
 /// Sends a request to a servo and returns the response's head.
 pub(crate) trait Transport {
@@ -60,22 +60,6 @@ pub(crate) enum Failure<S> {
 pub(crate) struct Delivered<R> {
     pub(crate) response: R,
     pub(crate) responder: Responder,
-}
-
-pub(crate) enum Responder {
-    /// A servo that this balancer asked.
-    Servo(InFlight),
-    /// A servo that another site's balancer asked.
-    Peer { servo: ServoId, site: SiteName },
-}
-
-impl Responder {
-    pub(crate) fn servo(&self) -> ServoId {
-        match self {
-            Self::Servo(in_flight) => in_flight.servo().id,
-            Self::Peer { servo, .. } => *servo,
-        }
-    }
 }
 
 pub(crate) async fn deliver<T: Transport>(

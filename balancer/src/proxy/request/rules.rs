@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use crate::proxy::client::Client;
 use crate::proxy::request::authority;
 use crate::proxy::request::pages::Page;
+use crate::proxy::worker::ListenPorts;
 use crate::table::Settings;
 
 /// Bytes around a header's name and value: colon, space, line end.
@@ -56,12 +57,6 @@ pub(crate) fn check(meta: &RequestMeta<'_>, settings: &Settings, client: &Client
         return Err(Page::BodyTooLarge { max: traffic.body_bytes });
     }
     Ok(())
-}
-
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ListenPorts {
-    pub(crate) plain: u16,
-    pub(crate) tls: Option<u16>,
 }
 
 /// None behind a router that forwards ports 80 and 443 to other ports: clients cannot reach those.

@@ -9,7 +9,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::time::timeout;
 
-use crate::proxy::request::pipeline::Responder;
+use crate::proxy::request::attempts::Responder;
 use crate::proxy::request::websocket::ClientSide;
 use crate::proxy::upstream::progress::{Metered, Progress, abandoned};
 use crate::proxy::worker::{DRAIN_TIMEOUT, Worker};

@@ -1,8 +1,8 @@
-//! The servo's side: connections, the transport through hyper, and the record of dead servos.
+//! A worker's connections to servos and to the balancers of other sites.
 
-pub(crate) mod deaths;
-pub(crate) mod exchange;
+pub(crate) mod ending;
+pub(crate) mod links;
 pub(crate) mod pool;
 pub(crate) mod progress;
-pub(crate) mod splice;
+pub(crate) mod pulse;
 pub(crate) mod with_ending;

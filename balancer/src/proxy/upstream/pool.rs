@@ -4,8 +4,6 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::mem::MaybeUninit;
 use std::rc::Rc;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use http::{Request, Response};
@@ -19,9 +17,10 @@ use tokio::time::{self, Instant};
 use crate::hosts::Hosts;
 use crate::proxy::client::connection_limit;
 use crate::proxy::client::local::LocalExecutor;
-use crate::proxy::request::request_body::RequestBody;
+use crate::proxy::client::request_body::RequestBody;
+use crate::proxy::upstream::ending::Ending;
 use crate::proxy::upstream::with_ending::WithEnding;
-use crate::table::{Failure as Fault, Servo, ServoKey};
+use crate::table::{Servo, ServoKey};
 
 /// Idle connections are closed after this. A retried request on a dead connection costs time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -71,7 +70,7 @@ impl Sender {
     ) -> Result<Response<Incoming>, TrySendError<Request<RequestBody>>> {
         match self {
             Self::Http1(http1) => {
-                http1.ending.await_answer();
+                http1.ending.await_answer(MAX_BEFORE_RESPONSE);
                 let sent = http1.sender.try_send_request(request).await;
                 http1.ending.answered();
                 sent
@@ -94,70 +93,6 @@ impl Sender {
 pub(crate) struct Http1 {
     sender: http1::SendRequest<RequestBody>,
     ending: Ending,
-}
-
-/// Records how a connection ended, and limits what may arrive before a response.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Ending(Arc<EndingState>);
-
-#[derive(Debug)]
-struct EndingState {
-    reset: AtomicBool,
-    /// Bytes that may still arrive before the response head is complete; [`ANY`] while no response is expected.
-    left: AtomicU32,
-}
-
-const ANY: u32 = u32::MAX;
-
-impl Default for EndingState {
-    fn default() -> Self {
-        Self { reset: AtomicBool::new(false), left: AtomicU32::new(ANY) }
-    }
-}
-
-impl Ending {
-    /// Records how the connection ended.
-    pub(crate) fn note(&self, stream: &TcpStream) {
-        self.0.reset.store(is_reset(stream), Ordering::Relaxed);
-    }
-
-    fn await_answer(&self) {
-        self.0.left.store(MAX_BEFORE_RESPONSE, Ordering::Relaxed);
-    }
-
-    fn answered(&self) {
-        self.0.left.store(ANY, Ordering::Relaxed);
-    }
-
-    /// Counts received bytes; returns whether they exceed the limit without a response.
-    pub(crate) fn exceeds_limit(&self, received: usize) -> bool {
-        let left = self.0.left.load(Ordering::Relaxed);
-        if left == ANY {
-            return false;
-        }
-        let left = (left as usize).saturating_sub(received);
-        self.0.left.store(left as u32, Ordering::Relaxed);
-        left == 0
-    }
-
-    pub(crate) fn fault_if_refused(&self) -> Fault {
-        fault_of(self.0.reset.load(Ordering::Relaxed))
-    }
-}
-
-/// How a servo failed that closed an idle connection when a request was sent on it, and then refused a new one. A reset
-/// means that the process was already gone, so the request did not kill it.
-pub(crate) fn fault_if_refused(stream: &TcpStream) -> Fault {
-    fault_of(is_reset(stream))
-}
-
-fn fault_of(reset: bool) -> Fault {
-    if reset { Fault::Unreached } else { Fault::Broken }
-}
-
-/// Whether a closed connection was reset, even if its end has been read already.
-fn is_reset(stream: &TcpStream) -> bool {
-    stream.peer_addr().is_err()
 }
 
 /// Not by address alone, which a servo in another site may have too. Keys come from the cluster, so the hash need not resist
@@ -402,6 +337,8 @@ impl ConnectError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::proxy::upstream::ending::fault_if_refused;
+    use crate::table::Failure as Fault;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 

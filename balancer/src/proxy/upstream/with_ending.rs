@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::proxy::upstream::pool::Ending;
+use crate::proxy::upstream::ending::Ending;
 
 pub(crate) struct WithEnding {
     stream: TcpStream,

@@ -22,7 +22,7 @@ use crate::peers::links::{self, Stream};
 use crate::peers::watch::PROBE_INTERVAL;
 use crate::peers::{OfferedConnection, Peer};
 use crate::proxy::client::local::LocalExecutor;
-use crate::proxy::request::request_body::RequestBody;
+use crate::proxy::client::request_body::RequestBody;
 
 type Sender = SendRequest<RequestBody>;
 /// Shared by all requests that need the connection while it is being opened.

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -19,20 +19,19 @@ use tokio::net::TcpStream;
 
 use crate::access_log::RequestInfo;
 use crate::config::Http1;
-use crate::proxy::client::Client;
-use crate::proxy::client::activity::{Activity, ClientStream, Shutdown};
+use crate::proxy::client::activity::{Activity, ClientStream};
 use crate::proxy::client::connection_limit::ConnectionPermit;
 use crate::proxy::client::proxy_protocol::{self, ProxiedClient};
+use crate::proxy::client::shutdown::{drive, unless_shut_down};
 use crate::proxy::client::write_timeout::ClientSocket;
+use crate::proxy::client::{Client, PREFACE};
 use crate::proxy::fast::{self, HandOver};
 use crate::proxy::hop;
+use crate::proxy::request::context::protocol;
 use crate::proxy::request::forward;
 use crate::proxy::request::response_body::ResponseBody;
 use crate::proxy::worker::Worker;
 use crate::secrets::ACME_TLS;
-
-/// What every HTTP/2 connection without TLS begins with (RFC 9113, 3.4).
-pub(crate) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -134,14 +133,6 @@ async fn detect_http<S: fast::Stream>(
     Ok(())
 }
 
-/// The output of `future`, or none if the worker ends the connection first.
-pub(crate) async fn unless_shut_down<T>(activity: &Activity, future: impl Future<Output = T>) -> Option<T> {
-    tokio::select! {
-        done = future => Some(done),
-        _ = activity.shutdown_requested() => None,
-    }
-}
-
 /// Whether the client begins with the HTTP/2 preface. What was read is appended to `prefix`.
 async fn speaks_http2(stream: &mut (impl AsyncRead + Unpin), prefix: &mut BytesMut) -> io::Result<bool> {
     while prefix.len() < PREFACE.len() && PREFACE.starts_with(prefix) {
@@ -197,32 +188,11 @@ async fn serve_with_hyper<S: fast::Stream>(
 
 /// Logs a request that hyper could not parse and answered itself, so that the access log shows the client's error.
 fn log_unreadable(worker: &Worker, client: &Client, error: &hyper::Error) {
-    let protocol = forward::protocol(Version::HTTP_11, client);
+    let protocol = protocol(Version::HTTP_11, client);
     let info = RequestInfo { client: client.address, method: "-", path: "-", protocol };
     if let Some(mut log) = worker.log.begin(&info) {
         let too_large = error.is_parse_too_large();
         let status = if too_large { StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE } else { StatusCode::BAD_REQUEST };
         log.answered(status.as_u16(), None);
-    }
-}
-
-/// Runs a connection until it ends or its worker aborts it. `finish` starts a graceful shutdown.
-pub(crate) async fn drive<C>(
-    mut connection: Pin<&mut C>,
-    activity: &Activity,
-    finish: impl Fn(Pin<&mut C>),
-) -> hyper::Result<()>
-where
-    C: Future<Output = hyper::Result<()>>,
-{
-    loop {
-        tokio::select! {
-            biased;
-            result = connection.as_mut() => return result,
-            shutdown = activity.shutdown_requested() => match shutdown {
-                Shutdown::Graceful => finish(connection.as_mut()),
-                Shutdown::Abort => return Ok(()),
-            },
-        }
     }
 }

@@ -1,5 +1,5 @@
-//! Buffers for connections with a request in progress. Idle connections have none: of ten thousand open connections
-//! only a few are busy at a time.
+//! Buffers of the fast path, for connections with a request in progress. Idle connections have none: of ten thousand
+//! open connections only a few are busy at a time.
 
 use std::cell::RefCell;
 

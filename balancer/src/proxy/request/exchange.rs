@@ -16,12 +16,12 @@ use tokio::time::{self, Instant};
 
 use crate::peers::Peer;
 use crate::proxy::client::activity::UnreadBody;
+use crate::proxy::client::request_body::{MAX_KEPT, RequestBody, Source};
 use crate::proxy::request::attempts::Attempts;
-use crate::proxy::request::forward::RequestContext;
+use crate::proxy::request::context::RequestContext;
 use crate::proxy::request::headers;
 use crate::proxy::request::pages::Page;
 use crate::proxy::request::pipeline::{self, Delivered, Transport};
-use crate::proxy::request::request_body::{MAX_KEPT, RequestBody, Source};
 use crate::proxy::request::tunnel::UpgradeRequest;
 use crate::proxy::upstream::pool::{Protocol, Sender};
 use crate::table::{Failure as Fault, Route, Servo};

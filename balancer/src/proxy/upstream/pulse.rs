@@ -14,7 +14,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::peers::{Peer, links};
-use crate::proxy::request::request_body::RequestBody;
+use crate::proxy::client::request_body::RequestBody;
 
 /// How often a connection is probed while requests wait on it. Most are answered before the first probe.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
@@ -45,36 +45,36 @@ pub(in crate::proxy) struct Pulse {
 }
 
 impl Pulse {
-    pub(super) fn new(peer: Arc<Peer>) -> Self {
+    pub(in crate::proxy) fn new(peer: Arc<Peer>) -> Self {
         let silent = watch::Sender::new(false);
         Self { peer, waiting: Cell::new(0), first_waiting: Notify::new(), silent, is_retired: Cell::new(false) }
     }
 
-    pub(super) fn retire(&self) {
+    pub(in crate::proxy) fn retire(&self) {
         self.is_retired.set(true);
         self.first_waiting.notify_one();
     }
 
     /// Whether the peer did not respond in time and has not responded since.
-    pub(super) fn is_silent(&self) -> bool {
+    pub(in crate::proxy) fn is_silent(&self) -> bool {
         *self.silent.borrow()
     }
 
     /// Waits until the peer is silent.
-    pub(super) async fn until_silent(&self) {
+    pub(in crate::proxy) async fn until_silent(&self) {
         // The sender is a field of `self`, so this cannot fail.
         let _ = self.silent.subscribe().wait_for(|silent| *silent).await;
     }
 
     /// Counts a request as waiting until the returned value is dropped.
-    pub(super) fn wait(self: &Rc<Self>) -> Waiting {
+    pub(in crate::proxy) fn wait(self: &Rc<Self>) -> Waiting {
         self.waiting.set(self.waiting.get() + 1);
         self.first_waiting.notify_one();
         Waiting(self.clone())
     }
 
     /// Probes the peer, often while requests wait. Returns when the connection is retired and none waits.
-    pub(super) async fn monitor(&self, mut sender: SendRequest<RequestBody>) {
+    pub(in crate::proxy) async fn monitor(&self, mut sender: SendRequest<RequestBody>) {
         while self.waiting.get() > 0 || !self.is_retired.get() {
             let is_urgent = || self.waiting.get() > 0 || self.is_silent();
             let is_due = match is_urgent() {
@@ -136,7 +136,7 @@ fn probe_timeout(round_trip: Option<Duration>) -> Duration {
 }
 
 /// A request that waits for a response.
-pub(super) struct Waiting(Rc<Pulse>);
+pub(in crate::proxy) struct Waiting(Rc<Pulse>);
 
 impl Drop for Waiting {
     fn drop(&mut self) {
