@@ -235,6 +235,9 @@ pub enum RuntimeError {
     /// A servo could not be created or started.
     #[error("cannot start servo {servo}: {why}")]
     Start { servo: ServoId, why: String },
+    /// Somebody has removed the network of a container that exists, so it must be created again.
+    #[error("cannot start servo {servo}: {why}")]
+    NetworkGone { servo: ServoId, why: String },
     /// A servo could not be stopped or removed.
     #[error("cannot stop servo {servo}: {why}")]
     Stop { servo: ServoId, why: String },

@@ -32,7 +32,9 @@ impl From<RuntimeError> for StartFailure {
         match error {
             RuntimeError::PortTaken(_) => Self::PortTaken(error.to_string()),
             // The servo is named before it.
-            RuntimeError::Start { why, .. } => Self::Other(format!("could not be started: {why}")),
+            RuntimeError::Start { why, .. } | RuntimeError::NetworkGone { why, .. } => {
+                Self::Other(format!("could not be started: {why}"))
+            }
             error => Self::Other(error.to_string()),
         }
     }

@@ -160,7 +160,7 @@ impl DockerRuntime {
             Err(error) => return Err(failed(error)),
         }
         let mut started = self.run(&launch).await;
-        if matches!(&started, Err(RuntimeError::Start { why, .. }) if is_network_gone(why)) {
+        if matches!(started, Err(RuntimeError::NetworkGone { .. })) {
             // Somebody has removed the network, which Docker only notices at the start.
             self.remove_servo(servo).await?;
             self.renew_network().await?;
@@ -262,6 +262,7 @@ impl DockerRuntime {
             let taken = why.contains("already allocated") || why.contains("address already in use");
             match launch.port {
                 Some(port) if taken => RuntimeError::PortTaken(port),
+                _ if why.contains("network") && why.contains("not found") => RuntimeError::NetworkGone { servo, why },
                 _ => RuntimeError::Start { servo, why },
             }
         })?;
@@ -399,10 +400,6 @@ fn ended(state: &ContainerState) -> FoundState {
     let never_started = state.started_at.as_deref().is_none_or(|at| at.starts_with("0001-"));
     let code = state.exit_code.filter(|_| !never_started).and_then(|code| i32::try_from(code).ok());
     FoundState::Ended { code, out_of_memory: state.oom_killed == Some(true) }
-}
-
-fn is_network_gone(why: &str) -> bool {
-    why.contains("network") && why.contains("not found")
 }
 
 /// Names the runtime in a container, which terminal sessions need even if the servo is no longer assigned.
