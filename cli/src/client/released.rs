@@ -17,7 +17,8 @@ pub(crate) fn lacks_method(error: &ClientError) -> bool {
 
 /// Whether a controller or host cannot run terminal sessions.
 pub(crate) fn lacks_terminals(error: &ClientError) -> bool {
-    matches!(error, ClientError::Refused { message, .. } if message.contains(WITHOUT_TERMINALS))
+    matches!(error, ClientError::NoTerminals)
+        || matches!(error, ClientError::Refused { message, .. } if message.contains(WITHOUT_TERMINALS))
 }
 
 /// Whether the controller has refused a body because it does not know `field`.

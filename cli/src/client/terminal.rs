@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::stream::SplitStream;
 use futures_util::{SinkExt, StreamExt};
 use pontoon_api::endpoint::client::Request;
-use pontoon_api::{ErrorCode, OpenTerminal, WITHOUT_TERMINALS, call};
+use pontoon_api::{OpenTerminal, call};
 use pontoon_model::{AppName, ServoId};
 use pontoon_terminal::Packet;
 use reqwest::Upgraded;
@@ -63,7 +63,7 @@ impl Client {
         let request = call::open_terminal(app, servo).into_request();
         let opened = self.open_websocket(request, retry_window.unwrap_or(self.retry_window)).await;
         let (socket, url) =
-            opened.map_err(|error| if released::lacks_endpoint(&error) { Self::no_terminals() } else { error })?;
+            opened.map_err(|error| if released::lacks_endpoint(&error) { ClientError::NoTerminals } else { error })?;
         let (mut sink, messages) = socket.split();
         let (packets, mut queue) = mpsc::channel::<Packet>(QUEUE);
         let first = Message::text(serde_json::to_string(opening).expect("bodies of the API have string keys only"));
@@ -104,14 +104,6 @@ impl Client {
             Ok((WebSocketStream::from_raw_socket(stream, Role::Client, None).await, url.to_owned()))
         });
         opened.await
-    }
-
-    /// The error for clusters of older versions.
-    pub(crate) fn no_terminals() -> ClientError {
-        ClientError::Refused {
-            code: ErrorCode::Invalid,
-            message: format!("the controllers run an older Pontoon {WITHOUT_TERMINALS}; upgrade them"),
-        }
     }
 }
 

@@ -76,6 +76,12 @@ pub enum JoinError {
         "the server at {address} does not speak TLS: give the address and port that `pontoon controller list` shows as GRPC"
     )]
     NotTls { address: SocketAddr },
+    /// The server speaks TLS and HTTP, but not gRPC, as the REST port of a controller does.
+    #[error(
+        "the server at {address} does not speak gRPC ({why}): give the address and port that `pontoon controller list` \
+         shows as GRPC"
+    )]
+    NotGrpc { address: SocketAddr, why: String },
     #[error("the cluster refused this machine: {why}")]
     Refused {
         /// Why, and what to do.
@@ -174,7 +180,11 @@ fn call_error(address: SocketAddr, role: Role, status: &tonic::Status) -> JoinEr
         }
         Some(TlsFailure::Ended | TlsFailure::NotYet) => JoinError::Time { address },
         Some(TlsFailure::NotTls) => JoinError::NotTls { address },
-        _ => JoinError::Unreachable { address, why: root_cause(status) },
+        _ => match root_cause(status) {
+            // tonic has no code of its own for a response that is not gRPC.
+            why if why.contains("protocol error") => JoinError::NotGrpc { address, why },
+            why => JoinError::Unreachable { address, why },
+        },
     }
 }
 
@@ -186,4 +196,17 @@ fn root_cause(status: &tonic::Status) -> String {
     }
     let words = error.to_string();
     if words.is_empty() { status.message().to_owned() } else { words }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_that_is_not_grpc_is_told_from_no_response() {
+        let error = |message| call_error(([10, 0, 0, 5], 7700).into(), Role::Agent, &tonic::Status::internal(message));
+        let of_rest_port = error("protocol error: received message with invalid compression flag: 123");
+        assert!(matches!(of_rest_port, JoinError::NotGrpc { .. }), "{of_rest_port}");
+        assert!(matches!(error("connection reset"), JoinError::Unreachable { .. }));
+    }
 }

@@ -111,7 +111,7 @@ async fn in_session(
     let started = client
         .send(call::run_one_off(app, &run))
         .await
-        .map_err(|error| if released::lacks_field(&error, "terminal") { Client::no_terminals() } else { error })?;
+        .map_err(|error| if released::lacks_field(&error, "terminal") { ClientError::NoTerminals } else { error })?;
     let servo = started.id;
     let entry = Entry {
         app: app.clone(),

@@ -504,8 +504,7 @@ fn unreachable(address: SocketAddr, error: &io::Error) -> anyhow::Error {
 /// Adds what to do next, most of all if the address is that of a controller's REST port.
 fn explain(error: JoinError) -> anyhow::Error {
     match &error {
-        // The REST port answers with TLS and HTTP, but not with gRPC.
-        JoinError::Unreachable { address, why } if why.contains("protocol error") => anyhow::anyhow!(
+        JoinError::NotGrpc { address, .. } => anyhow::anyhow!(
             "{address} is the port of the REST API, but machines join at the gRPC port: write {}:{GRPC_PORT}, or the address that \
              `pontoon controller list` shows as GRPC",
             host_of(address)
@@ -604,9 +603,7 @@ mod tests {
     #[test]
     fn the_rest_port_of_a_controller_is_recognized() {
         let address: SocketAddr = "[fd00::5]:7700".parse().unwrap();
-        let why =
-            "code: 'Internal error', message: \"protocol error: received message with invalid compression flag: 123\"";
-        let text = explain(JoinError::Unreachable { address, why: why.into() }).to_string();
+        let text = explain(JoinError::NotGrpc { address, why: "protocol error".into() }).to_string();
         assert!(text.contains("is the port of the REST API") && text.contains("write [fd00::5]:7710"), "{text}");
         let text = explain(JoinError::NotTls { address: "10.0.0.5:7700".parse().unwrap() }).to_string();
         assert!(text.contains("does not speak TLS") && text.contains("write 10.0.0.5:7710"), "{text}");
