@@ -42,7 +42,7 @@ pub use enrolment::{
     Admitted, Contact, JoinReply, JoinRequest, RenewReply, RenewRequest, RevokedReply, RevokedRequest, TrustUpdate,
 };
 pub use known::{KnownController, KnownControllers};
-pub use logs::{LogChunk, LogLine, LogPushed, LogRequest, LogSource};
+pub use logs::{LogChunk, LogEnd, LogLine, LogPushed, LogRequest, LogSource};
 pub use members::{
     ConnectedMachine, ConnectedReply, ConnectedRequest, EdgeProgress, EdgeProgressRequest, InspectRequest, Inspected,
     MeasureRequest, MeasuredReply, MembershipReply, MembershipRequest,

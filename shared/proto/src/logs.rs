@@ -37,6 +37,22 @@ pub struct LogChunk {
     pub end: Option<String>,
 }
 
+/// Why no chunk follows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogEnd<'a> {
+    /// The source has ended, and all of its lines were sent.
+    Complete,
+    /// The rest cannot be read, for this reason.
+    Unreadable(&'a str),
+}
+
+impl LogChunk {
+    /// What [`Self::end`] means.
+    pub fn ending(&self) -> Option<LogEnd<'_>> {
+        self.end.as_deref().map(|why| if why.is_empty() { LogEnd::Complete } else { LogEnd::Unreadable(why) })
+    }
+}
+
 /// One line of output.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLine {

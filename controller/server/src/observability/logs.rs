@@ -18,7 +18,7 @@ use pontoon_api::query::{LogQuery, OutputQuery};
 use pontoon_core::State;
 use pontoon_kit::SpawnBoxed;
 use pontoon_model::{AppName, BuildId, BuildState, Digest, HostName, HostState, Phase, Servo, ServoId, Timestamp};
-use pontoon_proto::{LogChunk, LogLine as ProtoLine, LogRequest, LogSource};
+use pontoon_proto::{LogChunk, LogEnd, LogLine as ProtoLine, LogRequest, LogSource};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -274,9 +274,11 @@ fn lines(name: &str, chunk: LogChunk) -> impl Stream<Item = LogLine> + use<> {
 }
 
 fn chunk_lines(name: &str, chunk: LogChunk) -> Vec<LogLine> {
-    let mut lines: Vec<_> = chunk.lines.into_iter().map(|line| log_line(name, line)).collect();
-    lines.extend(chunk.end.filter(|why| !why.is_empty()).map(|why| note(name, format!("log ends: {why}"))));
-    lines
+    let last = match chunk.ending() {
+        Some(LogEnd::Unreadable(why)) => Some(note(name, format!("log ends: {why}"))),
+        Some(LogEnd::Complete) | None => None,
+    };
+    chunk.lines.into_iter().map(|line| log_line(name, line)).chain(last).collect()
 }
 
 /// A line of Pontoon's own among the app's.

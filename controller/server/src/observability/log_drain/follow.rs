@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, join_all, pending};
 use futures_util::stream::FuturesUnordered;
 use pontoon_consensus::StateFeed;
 use pontoon_model::{AppName, HostState, LogDrain, RuntimeKind, Servo, ServoId, Timestamp};
-use pontoon_proto::{LogLine, LogRequest, LogSource, RequestLine, TailRequest};
+use pontoon_proto::{LogEnd, LogLine, LogRequest, LogSource, RequestLine, TailRequest};
 use tokio::time::{sleep, timeout};
 
 use super::Line;
@@ -87,13 +87,14 @@ impl Follower {
                     {
                         queue.push(self.line(&servo.app, servo.host.as_str(), &source, LogLine::gap(from, to)));
                     }
+                    let is_complete = chunk.ending() == Some(LogEnd::Complete);
                     has_read |= !chunk.lines.is_empty();
                     for line in chunk.lines.into_iter().filter(|line| line.at.is_none_or(|at| at >= from)) {
                         // After a break it goes on here, so that a line may come twice but none is missing.
                         since = since.max(line.at.unwrap_or(since));
                         queue.push(self.line(&servo.app, servo.host.as_str(), &source, line));
                     }
-                    if chunk.end.is_some_and(|why| why.is_empty()) {
+                    if is_complete {
                         return;
                     }
                 }

@@ -175,6 +175,7 @@ async fn call<T: DeserializeOwned>(
         "InsufficientInstanceCapacity" | "InsufficientCapacity" => ProviderError::SoldOut(why),
         "UnauthorizedOperation" => ProviderError::Forbidden(why),
         _ if status.is_server_error() => ProviderError::Unclear(why),
+        "InvalidInstanceID.NotFound" => ProviderError::UnknownMachine(why),
         _ => ProviderError::Refused(why),
     })
 }
@@ -310,7 +311,7 @@ pub(super) async fn create(machines: &Machines<'_>, name: &HostName, script: &st
 pub(super) async fn end(machines: &Machines<'_>, id: &str) -> Result<(), ProviderError> {
     let ended = call::<serde::de::IgnoredAny>(machines, "TerminateInstances", &[parameter("InstanceId.1", id)]).await;
     match ended {
-        Err(ProviderError::Refused(why)) if why.starts_with("InvalidInstanceID.NotFound") => Ok(()),
+        Err(ProviderError::UnknownMachine(_)) => Ok(()),
         ended => ended.map(drop),
     }
 }

@@ -43,6 +43,9 @@ pub(crate) enum ProviderError {
     /// It has no such machine at the moment.
     #[error("{0}")]
     SoldOut(String),
+    /// It knows no machine with this id.
+    #[error("{0}")]
+    UnknownMachine(String),
     /// Nobody knows whether it did.
     #[error("{0}")]
     Unclear(String),
