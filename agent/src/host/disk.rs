@@ -37,32 +37,44 @@ pub enum DiskSpace {
 #[derive(Debug, Clone)]
 pub(crate) struct Disks(pub(crate) Vec<PathBuf>);
 
+/// What is true of any of the disks.
+struct Fullness {
+    is_scarce: bool,
+    is_low: bool,
+}
+
 impl Disks {
-    /// Whether any disk is nearly full. `was` is the previous answer. A disk that cannot be checked counts as not full.
+    /// Whether any disk is nearly full. `was` is the previous answer.
     pub(crate) async fn are_low(&self, was: bool) -> bool {
-        self.any(move |free, all, block_bytes| is_low(free, all, block_bytes, was)).await.unwrap_or(was)
+        self.check(was).await.is_low
     }
 
     pub(crate) async fn are_scarce(&self) -> bool {
-        self.any(is_scarce).await.unwrap_or(false)
+        self.check(false).await.is_scarce
     }
 
-    async fn any(&self, test: impl Fn(u64, u64, u64) -> bool + Send + 'static) -> Option<bool> {
+    /// Reads each disk once. One that cannot be read counts as not full.
+    async fn check(&self, was_low: bool) -> Fullness {
         let folders = self.0.clone();
         let checking = pontoon_kit::spawn_blocking(move || {
-            let mut found = folders.iter().filter_map(|folder| statvfs(folder).ok());
-            found.any(|disk| test(disk.blocks_available(), disk.blocks(), disk.fragment_size()))
+            let mut found = Fullness { is_scarce: false, is_low: false };
+            for disk in folders.iter().filter_map(|folder| statvfs(folder).ok()) {
+                let (free, all, block_bytes) = (disk.blocks_available(), disk.blocks(), disk.fragment_size());
+                found.is_scarce |= is_scarce(free, all, block_bytes);
+                found.is_low |= is_low(free, all, block_bytes, was_low);
+            }
+            found
         });
-        checking.await.ok()
+        checking.await.unwrap_or(Fullness { is_scarce: false, is_low: was_low })
     }
 
     /// Sends each change to `low`, until `shutdown`.
     pub(crate) async fn watch(self, low: watch::Sender<bool>, shutdown: CancellationToken) {
         let mut poll = POLL;
         while shutdown.run_until_cancelled(next_tick(poll)).await.is_some() {
-            poll = if self.are_scarce().await { POLL_WHILE_SCARCE } else { POLL };
             let was = *low.borrow();
-            let now = self.are_low(was).await;
+            let Fullness { is_scarce, is_low: now } = self.check(was).await;
+            poll = if is_scarce { POLL_WHILE_SCARCE } else { POLL };
             match (was, now) {
                 (false, true) => {
                     tracing::warn!(folders = ?self.0, "a disk is nearly full: this host takes no new servos and builds until there is free space")
