@@ -1,6 +1,7 @@
 //! Deploys from a connected repository, and previews of its pull requests.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use pontoon_model::git::{ForgeKind, GitSource};
 use pontoon_model::{AppName, BuildId, Commit, ProcessName, ReleaseNumber};
@@ -27,6 +28,11 @@ pub struct ConnectGit {
     pub controller_url: Option<String>,
     /// Between two checks without a webhook, 10 to 86,400; by default 60.
     pub poll_seconds: Option<u32>,
+}
+
+impl ConnectGit {
+    /// The values that `poll_seconds` may have.
+    pub const POLL_RANGE: RangeInclusive<u32> = 10..=86_400;
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -429,8 +429,7 @@ pub(super) async fn pack_on_thread(args: &DeployArgs) -> anyhow::Result<Packed> 
     let (path, Some(image)) = (args.path.clone(), args.image.clone()) else {
         return unattended::pack(&args.path, args.manifest.as_deref()).await;
     };
-    let packed = pontoon_kit::spawn_blocking(move || pack::pack_image(&path, &image)).await;
-    Ok(packed.context("packing failed unexpectedly")??)
+    unattended::on_thread(move || Ok(pack::pack_image(&path, &image)?)).await
 }
 
 /// Destroys the app again if this command created it and its source was refused. Returns the error to report.

@@ -18,13 +18,13 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use pontoon_api::{ErrorCode, call};
-
-pub(crate) use connect::connect_and_deploy;
 use pontoon_model::{AppName, ProjectName};
 
 use crate::args::AppArg;
 use crate::client::Client;
 use crate::session::Session;
+
+pub(crate) use connect::connect_and_deploy;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {

@@ -28,9 +28,14 @@ pub(crate) async fn deploy(
     staged.undo_if_failed(deploying.await).await.map(drop)
 }
 
-/// On another thread, so that Ctrl-C works meanwhile.
 pub(crate) async fn pack(folder: &Path, manifest: Option<&Path>) -> anyhow::Result<Packed> {
     let (folder, manifest) = (folder.to_owned(), manifest.map(Path::to_owned));
-    let packing = pontoon_kit::spawn_blocking(move || pack::pack_with(&folder, manifest.as_deref(), Limits::default()));
-    Ok(packing.await.context("packing failed unexpectedly")??)
+    on_thread(move || Ok(pack::pack_with(&folder, manifest.as_deref(), Limits::default())?)).await
+}
+
+/// Packs on another thread, so that Ctrl-C works meanwhile.
+pub(super) async fn on_thread(
+    pack: impl FnOnce() -> anyhow::Result<Packed> + Send + 'static,
+) -> anyhow::Result<Packed> {
+    pontoon_kit::spawn_blocking(pack).await.context("packing failed unexpectedly")?
 }

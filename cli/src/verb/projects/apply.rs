@@ -9,8 +9,8 @@ use pontoon_api::projects::{ChangeProject, NamedProject};
 use pontoon_api::query::{AppQuery, DomainQuery, OperationsQuery};
 use pontoon_api::states::{BuildState, OperationState};
 use pontoon_api::traffic::edge::AddDomain;
-use pontoon_api::{Build, ChangeEnv, CreateApp, Endpoint, call};
-use pontoon_model::{AppName, DeploymentId, ProjectName};
+use pontoon_api::{Build, Call, ChangeEnv, Changed, CreateApp, Endpoint, call};
+use pontoon_model::{DeploymentId, ProjectName};
 
 use super::current::Current;
 use super::load::Wanted;
@@ -26,6 +26,7 @@ use crate::{operation, output, wait};
 /// For the work that an earlier run, or somebody else, has begun.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const CONTINUES: &str = "the changes above are made or under way; the same command makes the others";
+const NOT_RESTARTED: &str = "these apps lack the new secrets; fix the cause, then run `pontoon restart` for each";
 
 pub(super) async fn run(session: &Session, args: &FileArgs) -> anyhow::Result<()> {
     let (client, wanted) = (&session.client, Wanted::load(args)?);
@@ -122,10 +123,7 @@ async fn make(session: &Session, project: &ProjectName, changes: &[Change]) -> a
         let mut last = None;
         for change in group {
             output::note(&change.to_string());
-            let started = match &change.app {
-                Some(app) => change_app(session, project, app, &change.action).await,
-                None => change_project(&session.client, project, &change.action).await.map(|()| None),
-            };
+            let started = make_one(session, project, change).await;
             last = started.with_context(|| failed(change))?.map(|deployment| (change, deployment)).or(last);
         }
         if let Some((change @ Change { app: Some(app), .. }, deployment)) = last {
@@ -137,78 +135,70 @@ async fn make(session: &Session, project: &ProjectName, changes: &[Change]) -> a
     Ok(())
 }
 
-async fn change_project(client: &Client, project: &ProjectName, action: &Action) -> anyhow::Result<()> {
-    if let Action::ShareSecrets(set) = action {
-        let change = ChangeProject { set: set.clone(), ..ChangeProject::default() };
-        let changed = client.send(call::change_project(project, &change)).await?;
-        return wait::restarts(client, &changed, "these apps lack the new secrets").await;
-    }
-    client.send(call::create_project(&NamedProject { project: project.clone() })).await?;
-    Ok(())
-}
-
 /// Returns the deployment that it has started, unless it has waited for that.
-async fn change_app(
-    session: &Session,
-    project: &ProjectName,
-    app: &AppName,
-    action: &Action,
-) -> anyhow::Result<Option<DeploymentId>> {
+async fn make_one(session: &Session, project: &ProjectName, change: &Change) -> anyhow::Result<Option<DeploymentId>> {
     let client = &session.client;
-    let request = match action {
-        Action::Scale(scale) => call::set_scale(app, scale),
-        Action::Traffic(change) => call::change_traffic(app, change),
-        Action::Access(change) => call::change_access(app, change),
-        Action::RemoveDomain(domain) => call::remove_domain(app, &DomainQuery { domain: domain.to_string() }),
-        Action::Links(change) => call::change_links(app, change),
-        Action::Secrets(set) => call::change_env(app, &ChangeEnv { set: set.clone(), unset: Vec::new(), stage: false }),
-        Action::PutJob(name, job) => call::put_job(app, name, job),
-        Action::RemoveJob(name) => call::remove_job(app, name),
-        Action::RemoveApp => call::destroy_app(app),
-        _ => return change_and_wait(session, project, app, action).await.map(|()| None),
-    };
-    let changed = client.send(request).await?;
-    changed.notes.iter().for_each(|note| output::note(note));
-    Ok(changed.deployment)
-}
-
-async fn change_and_wait(
-    session: &Session,
-    project: &ProjectName,
-    app: &AppName,
-    action: &Action,
-) -> anyhow::Result<()> {
-    let client = &session.client;
-    match action {
-        Action::CreateApp => {
+    match (&change.action, &change.app) {
+        (Action::CreateProject, _) => {
+            client.send(call::create_project(&NamedProject { project: project.clone() })).await?;
+        }
+        (Action::ShareSecrets(set), _) => {
+            let change = ChangeProject { set: set.clone(), ..ChangeProject::default() };
+            let changed = client.send(call::change_project(project, &change)).await?;
+            wait::restarts(client, &changed, NOT_RESTARTED).await?;
+        }
+        (action, None) => bail!("{} is not a change of a project", action.endpoint().name()),
+        (Action::CreateApp, Some(app)) => {
             client.send(call::create_app(&CreateApp { name: app.clone(), project: Some(project.clone()) })).await?;
             crate::verb::apps::app::inherited_data(client, app).await.iter().for_each(|note| output::note(note));
         }
-        Action::CreateDatabase(service) => {
+        (Action::CreateDatabase(service), Some(_)) => {
             let created = operation::accepted(client, client.send(call::create_service(service)).await).await?;
             operation::follow(client, operation::started(created.operation)?).await?;
         }
-        Action::AddExtensions(extensions) => {
+        (Action::AddExtensions(extensions), Some(app)) => {
             let update = UpdateService { extensions: extensions.clone(), ..UpdateService::default() };
             let build = client.send(call::update_service(app, &update)).await?;
             operation::follow(client, operation::started(build.operation)?).await?;
         }
-        Action::Replicas(wanted) => output::note(&replicas::change(session, app, wanted).await?),
-        Action::AddDomain(domain) => {
+        (Action::Replicas(wanted), Some(app)) => output::note(&replicas::change(session, app, wanted).await?),
+        (Action::AddDomain(domain), Some(app)) => {
             let added = client.send(call::add_domain(app, &AddDomain { domain: domain.to_string() })).await?;
             let records = added.records.filter(|records| !records.is_empty());
             records.iter().for_each(|records| output::note(&output::dns_records(records)));
         }
-        Action::Settings(change) => {
+        (Action::Settings(change), Some(app)) => {
             follow(client, client.send(call::change_settings(app, change)).await?.build).await?
         }
-        Action::Deploy { source, manifest } => unattended::deploy(client, app, source, manifest.as_deref()).await?,
-        Action::Connect(request) => git::connect_and_deploy(session, app, Some(request)).await?,
-        Action::Sync => git::connect_and_deploy(session, app, None).await?,
-        Action::Disconnect => drop(client.send(call::disconnect_git(app)).await?),
-        _ => bail!("{} is not a change of an app", action.endpoint().name()),
+        (Action::Deploy { source, manifest }, Some(app)) => {
+            unattended::deploy(client, app, source, manifest.as_deref()).await?
+        }
+        (Action::Connect(request), Some(app)) => git::connect_and_deploy(session, app, Some(request)).await?,
+        (Action::Sync, Some(app)) => git::connect_and_deploy(session, app, None).await?,
+        (Action::Disconnect, Some(app)) => drop(client.send(call::disconnect_git(app)).await?),
+        (Action::Scale(scale), Some(app)) => return start(client, call::set_scale(app, scale)).await,
+        (Action::Traffic(change), Some(app)) => return start(client, call::change_traffic(app, change)).await,
+        (Action::Access(change), Some(app)) => return start(client, call::change_access(app, change)).await,
+        (Action::RemoveDomain(domain), Some(app)) => {
+            return start(client, call::remove_domain(app, &DomainQuery { domain: domain.to_string() })).await;
+        }
+        (Action::Links(change), Some(app)) => return start(client, call::change_links(app, change)).await,
+        (Action::Secrets(set), Some(app)) => {
+            let change = ChangeEnv { set: set.clone(), unset: Vec::new(), stage: false };
+            return start(client, call::change_env(app, &change)).await;
+        }
+        (Action::PutJob(name, job), Some(app)) => return start(client, call::put_job(app, name, job)).await,
+        (Action::RemoveJob(name), Some(app)) => return start(client, call::remove_job(app, name)).await,
+        (Action::RemoveApp, Some(app)) => return start(client, call::destroy_app(app)).await,
     }
-    Ok(())
+    Ok(None)
+}
+
+/// Sends a change, without waiting for the deployment that it may start.
+async fn start(client: &Client, request: Call<Changed>) -> anyhow::Result<Option<DeploymentId>> {
+    let changed = client.send(request).await?;
+    changed.notes.iter().for_each(|note| output::note(note));
+    Ok(changed.deployment)
 }
 
 async fn follow(client: &Client, build: Option<Build>) -> anyhow::Result<()> {

@@ -10,6 +10,7 @@ use pontoon_api::git_sync::GitStatus;
 use pontoon_api::query::AppQuery;
 use pontoon_api::states::CommitState;
 use pontoon_api::{AppScale, ErrorCode, Host, call};
+use pontoon_model::git::preview_database;
 use pontoon_model::{
     AppName, Domain, Failover, Link, PostgresVersion, ProcessName, ProjectName, ServiceSettings, SettingKey,
     SettingOrigin, Traffic,
@@ -211,7 +212,7 @@ async fn read_app(
         scale: app.scale.clone(),
         autoscaled: autoscale.rules.into_keys().collect(),
         traffic: traffic.settings,
-        previews: pulls.flat_map(|preview| [preview.to_string(), format!("{preview}-db")]).collect(),
+        previews: pulls.flat_map(|preview| [preview.to_string(), preview_database(preview.as_str())]).collect(),
         left_out: left_out.into_iter().filter_map(|(what, is_there)| is_there.then_some(what)).collect(),
     };
     let failover = failover_of(data);

@@ -1,7 +1,5 @@
 //! Connects a repository after trying it, and disconnects it.
 
-use std::ops::RangeInclusive;
-
 use axum::extract::State as Context;
 use pontoon_api::Source;
 use pontoon_api::builds::source::MAX_PACKED;
@@ -28,7 +26,6 @@ use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query};
 
 const POLL_SECONDS: u32 = 60;
-const POLL_RANGE: RangeInclusive<u32> = 10..=86_400;
 /// In bytes: an RSA key of 16,384 bits fits.
 const LONGEST_SECRET: usize = 16 * 1024;
 
@@ -53,7 +50,7 @@ pub(crate) async fn connect(
     // Credentials never go to another server than the one that they were given for.
     let same = before.remote.as_ref().filter(|remote| remote.url == address.text);
     let poll_secs = body.poll_seconds.or(same.map(|remote| remote.poll_secs)).unwrap_or(POLL_SECONDS);
-    if !POLL_RANGE.contains(&poll_secs) {
+    if !ConnectGit::POLL_RANGE.contains(&poll_secs) {
         return Err(ApiError::invalid("a repository can be polled every 10 s to once a day"));
     }
     let controller = body.controller_url.as_deref().map(|url| web_url(url, "--controller-url")).transpose()?;

@@ -199,7 +199,13 @@ pub struct PreviewOf {
 
 /// The names of a pull request's preview and of its database; `None` if they would be too long.
 pub fn preview_names(app: &AppName, number: u32) -> Option<[AppName; 2]> {
-    Some([format!("{app}-pr-{number}").parse().ok()?, format!("{app}-pr-{number}-db").parse().ok()?])
+    let preview = format!("{app}-pr-{number}");
+    Some([preview.parse().ok()?, preview_database(&preview).parse().ok()?])
+}
+
+/// The name that the database of this preview has, if there is one.
+pub fn preview_database(preview: &str) -> String {
+    format!("{preview}-db")
 }
 
 impl GitRow {

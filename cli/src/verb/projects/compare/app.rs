@@ -144,6 +144,7 @@ impl Comparison<'_> {
     }
 
     fn jobs(&mut self, pair @ Pair { app, now, facts, .. }: Pair<'_>) {
+        let longest = pontoon_model::Job::LONGEST_TIMEOUT.as_secs();
         let timeout = |job: &Job| job.timeout_seconds.map_or(3600, u64::from);
         // Whoever may not read the variables does not get the commands either.
         let command = |job: &Job| Some(job.command.clone()).filter(|_| facts.variables.is_some());
@@ -152,7 +153,7 @@ impl Comparison<'_> {
             let keys = ["jobs", name.as_str()];
             if let Err(why) = Schedule::parse(&job.schedule, job.timezone.as_deref()) {
                 self.refuse(&keys, format!("the job {why}"));
-            } else if job.command.trim().is_empty() || !(1..=24 * 3600).contains(&timeout(job)) {
+            } else if job.command.trim().is_empty() || !(1..=longest).contains(&timeout(job)) {
                 self.refuse(&keys, "a job needs a command, and a timeout of 1 second to 24 hours");
             } else if !pair.gets_release() {
                 self.refuse(&keys, "a job needs a release; give the app a source or a repository");

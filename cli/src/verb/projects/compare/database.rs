@@ -18,7 +18,7 @@ impl Comparison<'_> {
             Err(_) => return self.refuse(&["kind"], "the kind must be postgres, mariadb, valkey or mongodb"),
         };
         if kind != ServiceSettings::POSTGRES && (database.version.is_some() || !database.extensions.is_empty()) {
-            self.refuse(&["kind"], "only PostgreSQL has a version and extensions");
+            self.refuse(&["kind"], "only PostgreSQL has a version and extensions; remove these keys");
         }
         if let Some(Err(why)) = database.version.map(|version| version.check()) {
             self.refuse(&["version"], why);

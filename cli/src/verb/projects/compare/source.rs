@@ -53,7 +53,7 @@ impl Comparison<'_> {
         if wanted.url.starts_with("http") && wanted.url.split('/').nth(2).is_some_and(|host| host.contains('@')) {
             return self.refuse(&["repository", "url"], "take the login out of the URL, and name a secret as token");
         }
-        if wanted.poll_seconds.is_some_and(|seconds| !(10..=86_400).contains(&seconds)) {
+        if wanted.poll_seconds.is_some_and(|seconds| !ConnectGit::POLL_RANGE.contains(&seconds)) {
             return self.refuse(&["repository", "poll_seconds"], "poll_seconds must be from 10 to 86400");
         }
         let now = now.repository.as_ref().filter(|now| now.url == wanted.url);
