@@ -19,7 +19,8 @@ pub struct Member {
     pub grpc: SocketAddr,
 }
 
-/// Heartbeat and election timeouts. Failover takes about `election_max` + (`election_min`..`election_max`).
+/// Heartbeat and election timeouts. Failover takes about `election_max` if the leader's process has crashed, and
+/// `election_min`..`election_max` longer if it is only silent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     /// Interval between heartbeats of the leader; at least a round trip and a slow flush.

@@ -182,7 +182,7 @@ impl Consensus {
         let raising = levels.clone().run(leadership.clone(), held_back);
         runtime::spawn(background.clone().run_until_cancelled_owned(raising));
         runtime::spawn(background.clone().run_until_cancelled_owned(measuring.run()));
-        let ticking = drive_ticks(raft.clone(), heard.clone(), pace.clone());
+        let ticking = drive_ticks(raft.clone(), network.clone(), heard.clone(), pace.clone());
         runtime::spawn(background.clone().run_until_cancelled_owned(ticking));
         let following = health.clone().follow(config.name.clone(), log.disk_health());
         runtime::spawn(background.clone().run_until_cancelled_owned(following));

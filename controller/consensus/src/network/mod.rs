@@ -3,6 +3,7 @@
 mod compare;
 mod connection;
 mod continuity;
+mod crashed_leader;
 mod heartbeats;
 pub(super) mod link;
 mod message;

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Streaming;
 
 use super::super::types::{Peer, Raft};
-use super::{Network, Purpose};
+use super::{Connection, Network, Purpose};
 
 /// A controller that is back can be asked for its vote a second later.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -52,25 +52,30 @@ pub(in super::super) async fn keep_warm(network: Network, raft: Raft) {
 }
 
 /// A stream without messages, which every version accepts. It ends with its connection, or when the sender is dropped.
-type IdleStream = (oneshot::Sender<()>, Streaming<RaftMessage>);
+pub(super) type IdleStream = (oneshot::Sender<()>, Streaming<RaftMessage>);
 
 impl Network {
     /// Connects to `target` if that is not done yet. `None` for each connection that fails.
     async fn warm(&self, target: u64, peer: &Peer) -> Vec<Option<IdleStream>> {
         join_all(WARM.map(|purpose| async move {
             let connection = self.connection(target, peer, purpose);
-            let mut client = connection.client().ok()?;
-            let (open, closed) = oneshot::channel();
-            match timeout(pontoon_kit::rpc::CONNECT_TIMEOUT, client.append(stream::pending().take_until(closed))).await
-            {
-                Ok(Ok(answers)) => return Some((open, answers.into_inner())),
-                Ok(Err(status)) => tracing::debug!(target_id = target, ?purpose, %status, "no connection yet"),
-                Err(_) => {}
+            let stream = timeout(pontoon_kit::rpc::CONNECT_TIMEOUT, connection.idle_stream()).await.ok().flatten();
+            if stream.is_none() {
+                connection.give_up_address();
             }
-            connection.give_up_address();
-            None
+            stream
         }))
         .await
+    }
+}
+
+impl Connection {
+    /// `None` if the other controller refuses it, or cannot be dialled. The caller bounds the wait.
+    pub(super) async fn idle_stream(&self) -> Option<IdleStream> {
+        let (open, closed) = oneshot::channel();
+        let answers = self.client().ok()?.append(stream::pending().take_until(closed)).await;
+        let answers = answers.inspect_err(|status| tracing::debug!(target_id = self.target, %status, "no connection"));
+        Some((open, answers.ok()?.into_inner()))
     }
 }
 

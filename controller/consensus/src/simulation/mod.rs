@@ -31,6 +31,7 @@ mod client;
 mod controller;
 mod disk;
 pub(super) mod events;
+mod failover;
 mod invariants;
 mod judge;
 mod life;

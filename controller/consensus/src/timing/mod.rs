@@ -11,4 +11,4 @@ pub use self::measure::TimingNow;
 pub(crate) use self::measure::{TimingState, TimingTask};
 pub use self::pace::PacedInstant;
 pub(crate) use self::pace::{Pace, real};
-pub(crate) use self::ticks::drive_ticks;
+pub(super) use self::ticks::drive_ticks;
