@@ -204,6 +204,19 @@ mod tests {
 
     use super::*;
 
+    /// Otherwise each command indexes up to 4,096 answers again, which takes most of a busy controller's time.
+    #[test]
+    fn a_command_that_is_tried_on_a_copy_keeps_the_index_of_the_answers() {
+        let mut state = State::default().at_level(crate::level::RULES);
+        let create = |n: u64| {
+            let command = crate::command::CreateApp { name: format!("app-{n}").parse().unwrap() }.into();
+            crate::KeyedCommand { key: IdempotencyKey::born(0, n), command }
+        };
+        let outcomes = state.apply(1, &crate::Entry { time: Timestamp(1), commands: (0..3).map(create).collect() });
+        assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
+        assert_eq!(state.answers.to_controllers.indexed(), 3);
+    }
+
     #[derive(Debug, Clone)]
     enum Step {
         /// A new command, from a controller that lags this many entries behind.

@@ -121,6 +121,8 @@ impl State {
     pub(crate) fn adopt(&mut self, mut trial: Self) {
         self.touched.0.append(&mut trial.touched.0);
         trial.touched = std::mem::take(&mut self.touched);
+        // No command changes the answers, and their clone would have to index them all again.
+        trial.answers = std::mem::take(&mut self.answers);
         *self = trial;
     }
 

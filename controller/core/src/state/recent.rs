@@ -178,6 +178,12 @@ impl RecentAnswers {
         Some(forgotten.last())
     }
 
+    /// How many of the newest answers a lookup finds without indexing them first.
+    #[cfg(test)]
+    pub(super) fn indexed(&self) -> usize {
+        self.positions.count
+    }
+
     /// All answers, oldest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Answer> {
         self.blocks.iter().flat_map(|block| &block.answers).chain(&self.newest)
