@@ -1,5 +1,6 @@
 //! Write access to the state. Only these functions change tables, so that the indexes and versions always follow.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdSet;
@@ -19,9 +20,16 @@ fn assignment_part(servo: &Servo) -> (ServoId, pontoon_model::Desired) {
 
 /// Builds an index of servos by name. Inserting sorted keys is much faster: there may be a million.
 fn by_name<'a, N: Ord + Clone + 'a>(servos: impl Iterator<Item = (&'a N, ServoId)>) -> OrdSet<(N, ServoId)> {
-    let mut keys: Vec<(&N, ServoId)> = servos.collect();
-    keys.sort();
-    keys.into_iter().map(|(name, id)| (name.clone(), id)).collect()
+    sorted_by_name(servos).map(|(name, id)| (name.clone(), id)).collect()
+}
+
+/// A stable sort for many items with few names. Unlike `sort`, it reads the name in each row only once.
+pub(super) fn sorted_by_name<'a, N: Ord + 'a, T>(
+    items: impl Iterator<Item = (&'a N, T)>,
+) -> impl Iterator<Item = (&'a N, T)> {
+    let mut groups: BTreeMap<&N, Vec<T>> = BTreeMap::new();
+    items.for_each(|(name, item)| groups.entry(name).or_default().push(item));
+    groups.into_iter().flat_map(|(name, group)| group.into_iter().map(move |item| (name, item)))
 }
 
 impl State {

@@ -17,6 +17,7 @@ use pontoon_model::{
 use super::State;
 use super::progress::is_coming_up;
 use super::retention::{KEPT_PER_APP, surplus_releases};
+use super::tables::sorted_by_name;
 
 /// Never serialized; [`State::rebuild_indexes`] recomputes it.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -256,9 +257,8 @@ impl State {
         let mut fresh = Unsettled { changed: stamp, hosts_changed: stamp, ..Unsettled::default() };
         let lost: BTreeSet<_> = self.hosts.values().filter(|host| host.is_left()).map(|host| &host.name).collect();
         // In order of host and then app, so that most lookups hit what is already in the processor's cache.
-        let mut servos: Vec<_> = self.servos.values().collect();
-        servos.sort_by(|a, b| a.host.cmp(&b.host));
-        servos.iter().for_each(|servo| fresh.add(servo, lost.contains(&servo.host)));
+        let servos = sorted_by_name(self.servos.values().map(|servo| (&servo.host, servo)));
+        servos.for_each(|(host, servo)| fresh.add(servo, lost.contains(host)));
         self.builds.values().for_each(|build| fresh.add_build(build));
         self.deployments.values().for_each(|row| fresh.add_deployment(row));
         self.unsettled = fresh;
