@@ -13,6 +13,7 @@ use pontoon_consensus::MemberStatus;
 use pontoon_core::State;
 use pontoon_model::{App, AppName, ControllerId, HostState, ProcessName, Servo};
 use pontoon_proto::RequestCounts;
+use tokio::task::JoinError;
 
 use super::problems::{self, AppFacts, MachineReports, ProblemTimes};
 use crate::builds::image_updates;
@@ -51,7 +52,15 @@ pub(crate) async fn show(
 pub(crate) async fn problems(api: &Api, times: &ProblemTimes) -> Vec<Problem> {
     let state = api.cluster.feed.snapshot();
     let reports = gather(api, &state).await;
-    summary(api, times, &Caller::reader(), &state, &reports).problem_details
+    let (api, times) = (api.clone(), times.clone());
+    // On a blocking thread, because a leader that looks at a million servos on the runtime's misses its heartbeats.
+    let finding = pontoon_kit::spawn_blocking(move || summary(&api, &times, &Caller::reader(), &state, &reports));
+    match finding.await.map_err(JoinError::try_into_panic) {
+        Ok(status) => status.problem_details,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is stopping. An empty list would count as the end of all problems.
+        Err(Err(_)) => std::future::pending().await,
+    }
 }
 
 /// Only the controllers, the connected balancers and the network.
