@@ -3,6 +3,7 @@
 mod domain;
 mod drain;
 mod dry_run;
+mod mcp;
 mod support_bundle;
 
 use std::collections::BTreeMap;

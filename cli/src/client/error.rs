@@ -233,6 +233,16 @@ pub(crate) fn innermost(error: &(dyn Error + 'static)) -> String {
     cause.to_string()
 }
 
+/// `None` if the token may not do this.
+pub(crate) async fn unless_forbidden<T>(
+    answer: impl Future<Output = Result<T, ClientError>>,
+) -> Result<Option<T>, ClientError> {
+    match answer.await {
+        Err(error) if error.code() == Some(ErrorCode::Forbidden) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -34,6 +34,7 @@ use known_urls::KnownUrls;
 use tls::{LacksAddress, TrustUpdate};
 
 pub use error::ClientError;
+pub(crate) use error::unless_forbidden;
 pub use event_stream::{Event, EventStream};
 pub use log_stream::{LineStream, LogStream};
 pub use service::ServiceSocket;

@@ -16,7 +16,7 @@ use schemars::generate::SchemaSettings;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::answer::{marked, quoting};
+use super::answer::{Secrets, marked};
 use crate::client::Client;
 use crate::manifest::{self, Manifest};
 use crate::verb::builds::unattended;
@@ -124,7 +124,7 @@ impl Call {
             Self::Findings { app } => (app.clone(), client.send(call::show_findings(&app).untyped()).await?),
             Self::Logs { app, lines, build } => (app.clone(), logs(client, &app, lines, build).await?),
         };
-        Ok(quoting(client, &app, data).await)
+        Ok(Secrets::of(client, &app).await?.quoting(data))
     }
 }
 
@@ -193,6 +193,7 @@ async fn deploy(client: &Client, app: &AppName, folder: Option<PathBuf>) -> anyh
     client.send(call::show_app(app)).await?;
     let is_database = client.send(call::list_services()).await?.iter().any(|service| service.name == *app);
     ensure!(!is_database, "{app} is a database, and this would replace its server; ask the person to change it");
+    let secrets = Secrets::of(client, app).await?;
     let packed = unattended::pack(&folder, None).await?;
     let upload = call::upload_source(app, &UploadQuery::default());
     let source = client.upload(upload, packed.file.path(), packed.size, Arc::new(drop)).await?;
@@ -203,7 +204,7 @@ async fn deploy(client: &Client, app: &AppName, folder: Option<PathBuf>) -> anyh
         notes.push("the commands under [secrets] were not run; a person's `pontoon deploy` sets those".to_owned());
     }
     let data = json!({ "runtime": source.runtime, "processes": source.processes, "notes": notes });
-    let mut answer = quoting(client, app, data).await;
+    let mut answer = secrets.quoting(data);
     answer["id"] = build.id.to_string().into();
     Ok(answer)
 }
@@ -229,7 +230,7 @@ async fn wait_for(client: &Client, app: &AppName, id: &str, seconds: Option<u64>
         }
     };
     data["findings"] = serde_json::to_value(crate::findings::soon(client, app).await.findings)?;
-    let mut answer = quoting(client, app, data).await;
+    let mut answer = Secrets::of(client, app).await?.quoting(data);
     answer["state"] = serde_json::to_value(state)?;
     Ok(answer)
 }

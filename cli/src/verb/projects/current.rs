@@ -9,7 +9,7 @@ use pontoon_api::data::volumes::AppData;
 use pontoon_api::git_sync::GitStatus;
 use pontoon_api::query::AppQuery;
 use pontoon_api::states::CommitState;
-use pontoon_api::{AppScale, ErrorCode, Host, call};
+use pontoon_api::{AppScale, Host, call};
 use pontoon_model::git::preview_database;
 use pontoon_model::{
     AppName, Domain, Failover, Link, PostgresVersion, ProcessName, ProjectName, ServiceSettings, SettingKey,
@@ -19,7 +19,7 @@ use serde_json::Value;
 use tokio::try_join;
 
 use super::file::{self, Access, Attachment, Cores, Database, Job, Memory, ProjectFile, Repository, Scale};
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, unless_forbidden};
 
 /// Each takes nine requests at once.
 const APPS_AT_ONCE: usize = 4;
@@ -135,13 +135,6 @@ impl Current {
         self.left_out.extend(facts.left_out.iter().map(|what| format!("the {what} of {name} are left out")));
         self.file.apps.insert(name.clone(), app);
         self.facts.insert(name, facts);
-    }
-}
-
-async fn unless_forbidden<T>(answer: impl Future<Output = Result<T, ClientError>>) -> Result<Option<T>, ClientError> {
-    match answer.await {
-        Err(error) if error.code() == Some(ErrorCode::Forbidden) => Ok(None),
-        answer => answer.map(Some),
     }
 }
 
