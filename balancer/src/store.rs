@@ -267,7 +267,7 @@ impl Store {
                 shutdown.run_until_cancelled(self.gather(rest)).await;
                 versions.mark_unchanged();
                 let started = Instant::now();
-                match self.write(&table, save.clone()).await {
+                match self.write(&table, save.clone(), &shutdown).await {
                     Ok(Some(version)) => {
                         written = version;
                         rest = (started.elapsed() * PAUSE_FACTOR).clamp(MIN_WRITE_INTERVAL, MAX_WRITE_INTERVAL);
@@ -283,7 +283,7 @@ impl Store {
                 }
             }
             if written != current(&table)
-                && let Err(error) = self.write(&table, save).await
+                && let Err(error) = self.write(&table, save, &shutdown).await
             {
                 tracing::error!(%error, "cannot write the route table; the next start begins with an older one");
             }
@@ -294,9 +294,15 @@ impl Store {
         &self,
         table: &Arc<Table>,
         save: impl Fn(&Self, &Table) -> io::Result<Option<RouteVersion>> + Send + 'static,
+        shutdown: &CancellationToken,
     ) -> io::Result<Option<RouteVersion>> {
         let (store, table) = (self.clone(), table.clone());
-        pontoon_kit::spawn_blocking(move || save(&store, &table)).await.map_err(io::Error::other)?
+        let work = move || save(&store, &table);
+        let is_awaited = shutdown.is_cancelled() || *self.awaited.borrow() > 0;
+        if is_awaited {
+            return pontoon_kit::spawn_blocking(work).await.map_err(io::Error::other)?;
+        }
+        pontoon_kit::in_background(work).await?
     }
 }
 

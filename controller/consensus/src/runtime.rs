@@ -19,12 +19,13 @@ pub(super) use self::seam::{background, blocking, changed, rng, spawn, unix_mill
 #[cfg(not(test))]
 mod seam {
     use std::future::Future;
-    use std::io;
 
     use openraft::AsyncRuntime;
     use openraft::impls::TokioRuntime;
-    use tokio::sync::{oneshot, watch};
+    use tokio::sync::watch;
     use tokio::task::{JoinError, JoinHandle};
+
+    pub(in super::super) use pontoon_kit::in_background as background;
 
     pub(in super::super) type Rng = rand::rngs::ThreadRng;
 
@@ -51,21 +52,6 @@ mod seam {
         pontoon_kit::spawn_blocking(work)
     }
 
-    /// Runs long work on a thread of its own with low priority. The process does not wait for it when it exits.
-    pub(in super::super) async fn background<F, T>(work: F) -> io::Result<T>
-    where
-        F: FnOnce() -> T + Send + 'static,
-        T: Send + 'static,
-    {
-        let (done, result) = oneshot::channel();
-        std::thread::Builder::new().name("background".to_owned()).spawn(move || {
-            super::give_way();
-            // The caller may have stopped waiting.
-            let _ = done.send(work());
-        })?;
-        result.await.map_err(|_| io::Error::other("a background thread panicked"))
-    }
-
     /// Waits until `watched` changes.
     pub(in super::super) async fn changed<T>(watched: &mut watch::Receiver<T>) -> Result<(), watch::error::RecvError> {
         watched.changed().await
@@ -81,20 +67,6 @@ mod seam {
 
     pub(in super::super) fn unix_millis() -> u64 {
         pontoon_kit::clock::unix_millis()
-    }
-}
-
-/// A thread with this niceness gets about a tenth of the processor time of others that compete with it: writes hardly
-/// notice it, and its work still ends on a machine that is never idle.
-#[cfg(not(test))]
-const NICE: i32 = 10;
-
-/// Lowers the priority of the current thread.
-#[cfg(not(test))]
-fn give_way() {
-    // On Linux this sets the priority of the calling thread, not of the whole process.
-    if let Err(error) = rustix::process::setpriority_process(None, NICE) {
-        tracing::debug!(%error, "could not lower the priority of a background thread");
     }
 }
 

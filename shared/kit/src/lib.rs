@@ -3,6 +3,8 @@
 //! The client uses this crate on macOS and Windows, too. Parts for the roles, which run on Linux, are `cfg(unix)`.
 
 pub mod address;
+#[cfg(unix)]
+mod background;
 pub mod backoff;
 pub mod clock;
 pub mod dockerfile;
@@ -29,6 +31,8 @@ mod tick;
 pub mod tls;
 
 pub use address::{HostPort, IpOrName};
+#[cfg(unix)]
+pub use background::in_background;
 pub use backoff::Backoff;
 #[cfg(unix)]
 pub use lock::{FolderLock, LockError};
