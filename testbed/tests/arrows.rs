@@ -48,6 +48,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "pontoon-agent",
         &[
+            "pontoon-archiver",
             "pontoon-enrol",
             "pontoon-kit",
             "pontoon-model",
@@ -57,8 +58,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "pontoon-terminal",
         ],
     ),
+    ("pontoon-archiver", &[]),
     ("pontoon-init", &["pontoon-terminal"]),
     ("base2histogram", &[]),
+    ("rustic_cdc", &[]),
     ("pontoon-balancer", &["pontoon-enrol", "pontoon-kit", "pontoon-model", "pontoon-proto", "pontoon-relay"]),
     (
         "pontoon-cli",

@@ -3,15 +3,14 @@
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use pontoon_archiver::{Entries, Opener, Reader};
 use pontoon_model::Digest;
 use pontoon_proto::volumes::{Backup, FileKind, Reading, RepositoryFile, RepositoryMessage, StoreRequest};
 use rustic_core::jiff::{Timestamp, Zoned};
 use rustic_core::repofile::SnapshotFile;
-use rustic_core::{
-    BackupOptions, Credentials, OpenStatus, ReadSource, ReadSourceEntry, ReadSourceOpen, Repository, RusticResult,
-};
+use rustic_core::{BackupOptions, Credentials, OpenStatus, ReadSourceEntry, Repository, RusticResult};
 
 use super::remote::{Remote, digest, failed};
 use super::{brief, care, nodes, repository};
@@ -111,12 +110,11 @@ impl Passes<'_> {
             ..SnapshotFile::default()
         };
         let (entries, content) = view.open();
-        let entries: Entries = if is_final { Box::new(entries) } else { Box::new(only_files(entries)) };
         let (remote, failure, files) = (Arc::clone(self.remote), OnceLock::new(), AtomicU64::new(0));
         let shared = Arc::new(Shared { content, remote, failure, files });
-        let source = Source { entries: Mutex::new(Some(entries)), shared: Arc::clone(&shared) };
-        let indexed = self.open()?.to_indexed_ids();
-        let stored = indexed.and_then(|indexed| indexed.archive(&options, &source, snapshot, &["/".into()]));
+        let entries =
+            if is_final { for_archiver(entries, &shared) } else { for_archiver(only_files(entries), &shared) };
+        let stored = pontoon_archiver::archive(self.open()?, &options, entries, snapshot);
         let stored = stored.map_err(|error| shared.failure().unwrap_or_else(|| brief(error)))?;
         // The library leaves out what it cannot read or store, and reports success.
         let summary = stored.summary.clone().unwrap_or_default();
@@ -163,56 +161,31 @@ impl Shared {
     }
 }
 
-type Entries = Box<dyn Iterator<Item = io::Result<Entry>> + Send>;
-
-struct Source {
-    entries: Mutex<Option<Entries>>,
-    shared: Arc<Shared>,
+/// Ends at the first failure, which `shared` keeps.
+fn for_archiver(entries: impl Iterator<Item = io::Result<Entry>> + Send + 'static, shared: &Arc<Shared>) -> Entries {
+    let (shared, mut volume) = (Arc::clone(shared), 0);
+    Box::new(entries.map_while(move |entry| {
+        let entry =
+            shared.noted(entry).ok().filter(|_| shared.failure.get().is_none() && !shared.remote.has_failed())?;
+        let path = entry.path.path().to_owned();
+        volume += u64::from(path.iter().count() == 1);
+        let node = shared.noted(nodes::node(&entry, volume)).ok()?;
+        shared.files.fetch_add((!node.is_dir()).into(), Ordering::Relaxed);
+        let shared = Arc::clone(&shared);
+        Some(Ok(ReadSourceEntry { path, node, open: Some(Opener(Box::new(move || open(&entry, shared)))) }))
+    }))
 }
 
-impl ReadSource for Source {
-    type Open = Unopened;
-    type Iter = Box<dyn Iterator<Item = RusticResult<ReadSourceEntry<Unopened>>> + Send>;
-
-    fn size(&self) -> RusticResult<Option<u64>> {
-        Ok(None)
-    }
-
-    fn entries(&self) -> Self::Iter {
-        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let (shared, mut volume) = (Arc::clone(&self.shared), 0);
-        Box::new(entries.into_iter().flatten().map_while(move |entry| {
-            let entry =
-                shared.noted(entry).ok().filter(|_| shared.failure.get().is_none() && !shared.remote.has_failed())?;
-            let path = entry.path.path().to_owned();
-            volume += u64::from(path.iter().count() == 1);
-            let node = shared.noted(nodes::node(&entry, volume)).ok()?;
-            shared.files.fetch_add((!node.is_dir()).into(), Ordering::Relaxed);
-            Some(Ok(ReadSourceEntry { path, node, open: Some(Unopened { entry, shared: Arc::clone(&shared) }) }))
-        }))
-    }
-}
-
-struct Unopened {
-    entry: Entry,
-    shared: Arc<Shared>,
-}
-
-impl ReadSourceOpen for Unopened {
-    type Reader = Opened;
-
-    fn open(self) -> RusticResult<Opened> {
-        let Self { entry, shared } = self;
-        let Some(reader) = shared.noted(shared.content.read(&entry)).map_err(failed)? else {
-            shared.files.fetch_sub(1, Ordering::Relaxed);
-            return Err(failed(io::Error::other("it has just been removed")));
-        };
-        Ok(Opened { reader: Box::new(reader), shared })
-    }
+fn open(entry: &Entry, shared: Arc<Shared>) -> RusticResult<Reader> {
+    let Some(reader) = shared.noted(shared.content.read(entry)).map_err(failed)? else {
+        shared.files.fetch_sub(1, Ordering::Relaxed);
+        return Err(failed(io::Error::other("it has just been removed")));
+    };
+    Ok(Box::new(Opened { reader: Box::new(reader), shared }))
 }
 
 struct Opened {
-    reader: Box<dyn Read + Send>,
+    reader: Reader,
     shared: Arc<Shared>,
 }
 
