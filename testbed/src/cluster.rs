@@ -359,7 +359,7 @@ impl Cluster {
 }
 
 /// Runs a command to its end.
-pub(crate) fn output_of(command: &mut Command) -> Result<Output> {
+pub fn output_of(command: &mut Command) -> Result<Output> {
     let output = command.output()?;
     Ok(Output {
         code: output.status.code().unwrap_or(-1),

@@ -17,6 +17,7 @@ pub mod gitea;
 pub mod http;
 pub mod lab;
 pub mod load;
+pub mod manual;
 mod newcomer;
 pub mod pebble;
 pub mod ports;

@@ -25,6 +25,7 @@ mod lab;
 mod links;
 mod logs;
 mod maintenance;
+mod manual;
 mod mcp;
 mod moving;
 mod names;

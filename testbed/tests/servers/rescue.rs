@@ -6,6 +6,7 @@ use std::fs;
 use anyhow::{Result, ensure};
 use pontoon_testbed::lab::servers::{Options, Servers};
 use pontoon_testbed::lab::{Addresses, Bucket, Shell, Site};
+use pontoon_testbed::manual;
 
 use super::{back_up_to, default_domain, interrupt, visit};
 
@@ -186,7 +187,7 @@ impl Journey<'_> {
 
         let earlier = format!(r#"":s3,version_at='{before_the_attack}':locked/home""#);
         laptop.ok(format!("{rclone} copy {earlier} :s3:locked/recovered; sed -i s,/home,/recovered, {KIT}"))?;
-        laptop.ok(self.rescue(KIT, OLD))?;
+        manual::shows("rescue", &laptop.output(self.rescue(KIT, OLD) + " 2>&1")?)?;
         self.has_everything(OLD, "apps.test", "")
     }
 

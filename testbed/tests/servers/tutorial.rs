@@ -5,6 +5,7 @@ use anyhow::{Context, Result, ensure};
 use pontoon_testbed::lab::Bucket;
 use pontoon_testbed::lab::Site::{self, A, B, C, Laptop};
 use pontoon_testbed::lab::servers::{Options, Servers};
+use pontoon_testbed::manual;
 
 const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
 
@@ -20,17 +21,19 @@ fn the_tutorial_leads_from_one_server_to_a_drill_of_three_sites() -> Result<()> 
         let follow = |heading| run(servers, &commands(&text, heading)?);
 
         point_names_to(servers, A)?;
-        follow("One server")?;
+        manual::shows("machine-add", &follow("One server")?)?;
         let state = "journalctl --unit pebble --lines 30; pontoon ps --app visits; pontoon acme show";
         let printed = follow("An app with a database and HTTPS")
             .with_context(|| laptop.output(state).unwrap_or_else(|error| format!("{error:#}")))?;
         let mut visits = printed.lines().filter_map(|line| line.strip_prefix("visit "));
         ensure!(visits.any(|count| count.parse::<u32>().is_ok()), "the app has not answered: {printed}");
+        ["first-deploy", "domain-create"].iter().try_for_each(|sample| manual::shows(sample, &printed))?;
         point_names_to(servers, B)?;
         point_names_to(servers, C)?;
-        follow("Three sites")?;
-        follow("A drill")?;
-        laptop.says("pontoon status --sites", &["survived a drill of fra"]).map(drop)
+        let printed = follow("Three sites")?;
+        ["status-sites", "protect"].iter().try_for_each(|sample| manual::shows(sample, &printed))?;
+        manual::shows("drill", &follow("A drill")?)?;
+        manual::shows("status-after-drill", &laptop.says("pontoon status --sites", &["survived a drill of fra"])?)
     })
 }
 
@@ -76,7 +79,7 @@ fn run(servers: &Servers, commands: &str) -> Result<String> {
     servers.laptop().write("/root/section", commands)?;
     servers.laptop().output(format!(
         "cd; export PONTOON_RELEASE_URL={} PONTOON_RELEASE_KEY=$(tail -n 1 /srv/release/minisign.pub)
-        CURL_CA_BUNDLE=/srv/root.pem bash -exo pipefail section",
+        CURL_CA_BUNDLE=/srv/root.pem bash -exo pipefail section 2>&1",
         servers.release_url()
     ))
 }

@@ -42,15 +42,7 @@ fn follow_manual(cluster: &Cluster, folder: &Path, part: &str) -> Result<()> {
         [include_str!("../../../docs/data/databases.md"), include_str!("../../../docs/data/database-import.md")];
     let mut blocks = pages.iter().flat_map(|page| page.split("```")).filter_map(|block| block.strip_prefix("sh\n"));
     let block = blocks.find(|block| block.contains(part)).with_context(|| format!("the manual lacks {part}"))?;
-    let pontoon = cluster.command(&[])?;
-    let output = Command::new("bash")
-        .args(["-ec", &format!("pontoon() {{ \"$0\" \"$@\"; }}\n{block}")])
-        .arg(pontoon.get_program())
-        .envs(pontoon.get_envs().filter_map(|(name, value)| Some((name, value?))))
-        .current_dir(folder)
-        .output()?;
-    ensure!(output.status.success(), "{block}{output:?}");
-    Ok(())
+    crate::manual::type_in(cluster, folder, block).map(drop).with_context(|| block.to_owned())
 }
 
 fn ensure_left_out(output: Output, names: &[&str]) -> Result<()> {
