@@ -1,10 +1,13 @@
 //! Builds `pontoon-init` as a static program for the same target. The agent embeds it and mounts it into
 //! every container, whatever C library the image has.
 
-use std::env;
-use std::fs;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, io};
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
 
 fn main() {
     let agent = PathBuf::from(variable("CARGO_MANIFEST_DIR"));
@@ -23,8 +26,14 @@ fn main() {
         );
     }
     let built = folder.join(&target).join("dist").join("pontoon-init");
-    fs::copy(&built, out.join("pontoon-init"))
-        .unwrap_or_else(|error| panic!("cannot copy {}: {error}", built.display()));
+    compress(&built, &out.join("pontoon-init.gz"))
+        .unwrap_or_else(|error| panic!("cannot compress {}: {error}", built.display()));
+}
+
+fn compress(from: &Path, to: &Path) -> io::Result<()> {
+    let mut compressed = GzEncoder::new(File::create(to)?, Compression::best());
+    io::copy(&mut File::open(from)?, &mut compressed)?;
+    compressed.finish().map(drop)
 }
 
 fn variable(name: &str) -> String {

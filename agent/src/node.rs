@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use flate2::bufread::GzDecoder;
 use futures_util::future::BoxFuture;
 use pontoon_enrol::{ASK_EVERY, Renewal, watch_revocations};
 use pontoon_kit::{
@@ -51,8 +52,8 @@ use crate::traffic::internal::Internal;
 use crate::traffic::isolation;
 use crate::tunnels::Tunnels;
 
-/// The supervisor `pontoon-init`, PID 1 of every container; built with this crate.
-const INIT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/pontoon-init"));
+/// The supervisor `pontoon-init`, PID 1 of every container; built with this crate, and compressed.
+const INIT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/pontoon-init.gz"));
 /// Assignments and build outcomes that are not processed yet. Small, as a newer assignment replaces older ones.
 const QUEUE: usize = 4;
 /// Grace period of servos when the agent stops them at its own end. Short, as a person waits for it.
@@ -494,7 +495,7 @@ impl Folders {
     fn write_init(&self) -> Result<PathBuf, AgentError> {
         let path = self.data.join(format!("init-{}", Digest::of(INIT).short()));
         if !path.exists() {
-            file::replace(&path, INIT, 0o755)
+            file::replace_with(&path, 0o755, |file| io::copy(&mut GzDecoder::new(INIT), file).map(drop))
                 .map_err(|source| AgentError::DataFolder { path: path.clone(), source })?;
         }
         Ok(path)

@@ -6,12 +6,13 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
+use flate2::bufread::GzDecoder;
 use pontoon_api::builds::runtimes;
 use pontoon_api::manifest::check_packages;
 use pontoon_model::Runtime;
 
 /// Packed by build.rs.
-static RECIPES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/images.tar"));
+static RECIPES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/images.tar.gz"));
 
 /// Arguments of `image build`.
 #[derive(Debug, Args)]
@@ -29,6 +30,10 @@ pub struct BuildArgs {
     /// Build only the images that servos run in, not those for builds
     #[arg(long)]
     pub run_only: bool,
+}
+
+fn recipes() -> tar::Archive<GzDecoder<&'static [u8]>> {
+    tar::Archive::new(GzDecoder::new(RECIPES))
 }
 
 /// A name of `images/runtimes`, or `base`, the former name of `procfile`, and packages.
@@ -50,7 +55,7 @@ pub fn run(args: &BuildArgs) -> anyhow::Result<()> {
         .prefix("pontoon-images-")
         .tempdir()
         .context("cannot create a temporary directory for the image recipes")?;
-    tar::Archive::new(RECIPES).unpack(folder.path()).map_err(|error| cannot_unpack(error, &std::env::temp_dir()))?;
+    recipes().unpack(folder.path()).map_err(|error| cannot_unpack(error, &std::env::temp_dir()))?;
     let mut script = Command::new("bash");
     script.arg(folder.path().join("build.sh"));
     for runtime in &args.runtime {
@@ -121,7 +126,7 @@ mod tests {
     #[test]
     fn the_recipes_are_in_the_binary() {
         let folder = tempfile::tempdir().unwrap();
-        tar::Archive::new(RECIPES).unpack(folder.path()).unwrap();
+        recipes().unpack(folder.path()).unwrap();
         for name in ["build.sh", "build-lib.sh", "base/Dockerfile.run", "python/Dockerfile.build"] {
             assert!(folder.path().join(name).is_file(), "{name}");
         }
