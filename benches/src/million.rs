@@ -138,7 +138,6 @@ fn write_until_the_next_is_due(cluster: &Controllers, folders: &[PathBuf]) -> Re
     let snapshot = std::fs::metadata(folders[leader].join("current.snapshot"))?.len();
     let wanted = snapshot.max(Compaction::default().snapshot_bytes) as usize * 9 / 10;
     let mut written = 0;
-    workload::with_apps(cluster)?;
     let to = [cluster.rest()[leader]];
     while written < wanted {
         let batches = workload::ours(&to, cluster.token(), CLIENTS, BATCH, Sharing::Few, Duration::from_secs(1));
