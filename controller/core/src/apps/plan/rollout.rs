@@ -131,17 +131,18 @@ fn answers_with_errors(state: &State, app: &App, deployment: &Deployment) -> Opt
     let first = |deployment| {
         servos_of_deployment(state, app, deployment)
             .filter(|servo| state.fails_its_check(servo))
-            .find_map(|servo| unhealthy(state, &servo))
+            .find_map(|servo| Some((servo.id, unhealthy(state, &servo)?)))
     };
     let live = app.live.filter(|live| live.deployment != deployment.id)?;
     let has_stopped_them = matches!(deployment.phase, Phase::InPlace { .. });
     if first(live.deployment).is_some() || (has_stopped_them && deployment.replaces_unhealthy) {
         return None;
     }
-    let wrong = first(deployment.id)?;
+    let (servo, wrong) = first(deployment.id)?;
     Some(format!(
-        "{wrong}, and {} is healthier; if that is intended, set [health] path in pontoon.toml to one that answers 200",
-        live.release
+        "{wrong}, and {} is healthier; `pontoon logs --app {} --servo {servo}` shows its output. \
+         If the error is intended, set [health] path in pontoon.toml to one that answers 200",
+        live.release, app.name
     ))
 }
 
