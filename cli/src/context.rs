@@ -19,7 +19,7 @@ pub const TOKEN_VARIABLE: &str = "PONTOON_TOKEN";
 pub const CA_VARIABLE: &str = "PONTOON_CA";
 
 /// The client-only binary cannot start a cluster.
-const DEV_HINT: &str = if cfg!(feature = "server") { "start one with `pontoon dev`, or " } else { "" };
+const DEV_HINT: &str = if cfg!(feature = "server") { " or `pontoon dev`" } else { "" };
 
 /// Name for the single context of a file in the old format.
 const OLD_NAME: &str = "default";
@@ -64,8 +64,9 @@ pub struct Contexts {
 pub enum ContextError {
     /// There is neither a context nor an environment variable.
     #[error(
-        "no cluster is configured: {DEV_HINT}log in with `pontoon login URL`, or set {URL_VARIABLE} and {TOKEN_VARIABLE} (there \
-         is no context in {})", path.display()
+        "no cluster is configured: create one with `pontoon machine add root@SERVER --site NAME`{DEV_HINT}, log in \
+         with `pontoon login URL`, or set {URL_VARIABLE} and {TOKEN_VARIABLE} (there is no context in {})",
+        path.display()
     )]
     Missing {
         /// Path of the context file.

@@ -155,7 +155,7 @@ fn tokens_are_saved_after_a_login_and_only_sent_to_their_cluster() {
     assert!(output.contains("pontoon context use"), "{output}");
     ok(run(&["context", "remove", "two"], ""));
     let output = failed(run(&["app", "list"], ""), 1);
-    assert!(output.contains("pontoon login"), "{output}");
+    assert!(output.contains("pontoon login") && output.contains("pontoon machine add"), "{output}");
     assert!(!fs::read_to_string(&file).unwrap().contains("secret"));
 }
 

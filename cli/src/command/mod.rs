@@ -24,8 +24,8 @@ use crate::verb::{access, apps, builds, data, machines, mcp, observability, proj
 const FIRST_STEP: &str = "To start, run `pontoon dev`: it runs a whole cluster on this machine, in one process.";
 /// Below the help of `pontoon` itself: how to get a cluster.
 #[cfg(not(feature = "server"))]
-const FIRST_STEP: &str =
-    "This binary is only the client. To start, log in to a running cluster with `pontoon login URL`.";
+const FIRST_STEP: &str = "This binary is only the client. To start, create a cluster with `pontoon machine add`, or \
+                          log in to one with `pontoon login URL`.";
 
 /// Scripts take the first word for the version.
 static VERSION_TEXT: LazyLock<String> =
