@@ -11,7 +11,8 @@ from screenshot import Cluster, chromium, cluster, pages
 
 APPS = 500
 RELOADS = 4
-SERVER = """use Socket; socket(S, PF_INET, SOCK_STREAM, 0); bind(S, sockaddr_in($ENV{PORT}, INADDR_LOOPBACK)) or die; listen(S, 9);
+SERVER = """use Socket; socket(S, PF_INET, SOCK_STREAM, 0); setsockopt(S, SOL_SOCKET, SO_REUSEADDR, 1);
+bind(S, sockaddr_in($ENV{PORT}, INADDR_LOOPBACK)) or die; listen(S, 9);
 $| = 1; print "GET /products/$_ 200 in 12 ms\\n" for 1 .. 600;
 while (accept(C, S)) { sysread(C, $_, 9999); print C "HTTP/1.0 200 OK\\r\\n\\r\\n"; close C }
 """

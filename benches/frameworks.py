@@ -116,7 +116,8 @@ def database_options(deployment: Deployment) -> list[str]:
     """Puts the peer into the network of the app's database."""
     if Check.ROW in deployment.app.exempt:
         return []
-    server = deployment.cluster.containers(deployment.database)[0]
+    # The test of a backup has a container too, for some seconds.
+    [server] = deployment.cluster.containers(deployment.database, r"--filter=name=\.server$")
     url = urlsplit(deployment.cluster.call("db", "url", deployment.database).strip())
     place = f"127.0.0.1:5432{url.path}"
     return [
