@@ -1,7 +1,7 @@
 //! `pontoon project`, and a project as one file (docs/decisions/0071).
 //!
-//! [`current`] reads a project from the cluster, in the shape of the [`file`]. [`compare`] makes a [`plan`] of the two,
-//! and [`apply`] carries that out.
+//! [`current`] reads a project from the cluster, in the shape of the [`mod@file`]. [`compare`] makes a [`mod@plan`] of
+//! the two, and [`apply`] carries that out.
 
 mod apply;
 mod compare;
