@@ -18,7 +18,7 @@ pub const TOKEN_VARIABLE: &str = "PONTOON_TOKEN";
 /// A PEM file with the certificate of the controllers' authority, for https.
 pub const CA_VARIABLE: &str = "PONTOON_CA";
 
-/// The client-only binary cannot start a cluster.
+/// The client-only binary has no `pontoon dev`.
 const DEV_HINT: &str = if cfg!(feature = "server") { " or `pontoon dev`" } else { "" };
 
 /// Name for the single context of a file in the old format.
