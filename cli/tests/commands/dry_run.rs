@@ -65,6 +65,23 @@ fn it_needs_no_cluster_and_no_login() {
 }
 
 #[test]
+fn it_shows_the_migrations_that_a_new_app_would_run() {
+    let with_server = "proposed for a new app: the release command npm run migrate (for the new database)\n";
+    let with_file = "proposed for a new app: the start command npm run migrate && ";
+    for (driver, expected) in [("pg", with_server), ("better-sqlite3", with_file)] {
+        let folder = source("name = \"shop\"\n");
+        let package = json!({
+            "dependencies": { driver: "1" },
+            "scripts": { "start": "node server.js", "migrate": "node migrate.js" },
+        });
+        fs::write(folder.path().join("package.json"), package.to_string()).unwrap();
+        let output = pontoon(folder.path(), &["deploy", "--dry-run"], None);
+        assert_ended(&output, 0);
+        assert!(text(&output.stdout).contains(expected), "{}", text(&output.stdout));
+    }
+}
+
+#[test]
 fn an_archive_has_the_plan_of_its_folder() {
     let folder = python_app();
     let mut tar = std::process::Command::new("tar");

@@ -195,6 +195,16 @@ impl Needs {
     }
 }
 
+/// The databases and commands that the plan for a new app adds to what its source declares.
+fn additions(proposal: &Proposal, needs: &Needs) -> Vec<String> {
+    let databases = proposal.databases.iter().filter(|one| !needs.databases.contains_key(&one.variable));
+    let databases = databases.map(|one| format!("{} as {} ({})", one.kind, one.variable, one.because));
+    let migration = proposal.migration.iter().filter(|_| proposal.has_stored_settings);
+    let release = migration.map(|line| format!("the release command {line} (for the new database)"));
+    let start = proposal.migrating_start.iter().map(|line| format!("the start command {line} (for SQLite)"));
+    databases.chain(release).chain(start).collect()
+}
+
 fn print(format: Format, packed: &Upload, detected: Detected, proposal: Option<&Proposal>) -> anyhow::Result<()> {
     let (runtime, because) = (detected.label(), detected.because.clone());
     let notes = packed.warnings.iter().cloned().chain(detected.notes.iter().map(ToString::to_string));
@@ -221,10 +231,8 @@ fn print(format: Format, packed: &Upload, detected: Detected, proposal: Option<&
         lines.extend(build.iter().map(|command| format!("built with: {command}")));
         lines.extend(processes(&commands).chain(needs.lines()));
         lines.extend(plan.iter().map(|line| output::escaped(line).to_string()));
-        let proposed = proposal.iter().flat_map(|proposal| &proposal.databases);
-        for one in proposed.filter(|one| !needs.databases.contains_key(&one.variable)) {
-            lines.push(format!("proposed for a new app: {} as {} ({})", one.kind, one.variable, one.because));
-        }
+        let proposed = proposal.into_iter().flat_map(|proposal| additions(proposal, &needs));
+        lines.extend(proposed.map(|addition| format!("proposed for a new app: {}", output::escaped(&addition))));
         lines.extend(rules.iter().map(|rule| (*rule).to_owned()).chain(notes.iter().cloned()));
         lines.push(format!("\n{} files to upload ({}):", packed.files.len(), size(packed.size)));
         lines.extend(packed.files.iter().map(|path| format!("  {}", path.display())));
