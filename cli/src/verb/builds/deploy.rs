@@ -210,7 +210,7 @@ impl Origin {
                 pack_on_thread(args).await?
             }
         };
-        report(&packed, args.verbose, &progress);
+        report(&packed, args.verbose).iter().for_each(|line| progress.line(line));
         Ok(Self::Packed(packed))
     }
 
@@ -354,23 +354,21 @@ pub(super) fn note_compose_file(path: &Path) {
 }
 
 /// Names the files that were left out, and those that look like secrets.
-fn report(packed: &Packed, verbose: bool, progress: &Progress) {
-    for path in &packed.left_out {
-        progress.line(&format!("skipped (not a file, folder or link): {}", path.display()));
+fn report(packed: &Packed, verbose: bool) -> Vec<String> {
+    let special =
+        packed.left_out.iter().map(|path| format!("skipped (not a file, folder or link): {}", path.display()));
+    let mut lines = Vec::from_iter(special);
+    if verbose {
+        lines.extend(packed.ignored.iter().map(|path| match packed.installed.contains(path) {
+            true => format!("skipped (the build installs the packages itself): {}", path.display()),
+            false => format!("ignored: {}", path.display()),
+        }));
+    } else {
+        lines.extend(packed.ignored_note().map(|note| output::escaped(&note).to_string()));
     }
-    for path in &packed.installed {
-        progress.line(&format!("skipped (the build installs the packages itself): {}", path.display()));
-    }
-    for path in packed.ignored.iter().filter(|_| verbose) {
-        progress.line(&format!("ignored: {}", path.display()));
-    }
-    if !verbose && let Some(note) = packed.ignored_note() {
-        progress.line(&output::escaped(&note));
-    }
-    packed.warnings.iter().for_each(|warning| progress.line(&output::escaped(warning)));
-    for path in &packed.secrets {
-        progress.line(&secret_warning(path));
-    }
+    lines.extend(packed.warnings.iter().map(|warning| output::escaped(warning).to_string()));
+    lines.extend(packed.secrets.iter().map(|path| secret_warning(path)));
+    lines
 }
 
 /// The length of an archive, which the controllers must accept.
@@ -528,7 +526,7 @@ pub(super) fn processes(commands: &BTreeMap<ProcessName, String>) -> impl Iterat
 /// Uploads a source that the client has made, and starts its build.
 pub(crate) async fn start_build(client: &Client, app: &AppName, packed: &Packed) -> anyhow::Result<Build> {
     let progress = Arc::new(Progress::start());
-    report(packed, false, &progress);
+    report(packed, false).iter().for_each(|line| progress.line(line));
     let source = upload(client, app, packed.file.path(), packed.size, &progress).await?.digest;
     Ok(client.send(call::start_build(app, &StartBuild::of(source))).await?)
 }
@@ -613,6 +611,18 @@ mod tests {
             "labels": {}, "scale": scale, "waiting": [],
         }))
         .unwrap()
+    }
+
+    #[test]
+    fn installed_packages_are_named_once() {
+        let mut packed = Packed::new(tempfile::NamedTempFile::new().unwrap(), 0, Vec::new());
+        packed.ignored = vec![".env".into(), "node_modules".into()];
+        packed.installed = vec!["node_modules".into()];
+        assert_eq!(report(&packed, false), ["left out: .env, node_modules"]);
+        assert_eq!(
+            report(&packed, true),
+            ["ignored: .env", "skipped (the build installs the packages itself): node_modules"]
+        );
     }
 
     #[test]
