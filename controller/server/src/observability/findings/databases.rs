@@ -7,7 +7,7 @@ use pontoon_api::apps::findings::Finding;
 use pontoon_api::states::FindingCode as Code;
 use pontoon_core::State;
 use pontoon_kit::shell::quoted;
-use pontoon_model::{App, AppName};
+use pontoon_model::{App, AppName, ProcessName};
 use pontoon_proto::observed::DATABASE_PORTS;
 
 use super::{Case, files, finding};
@@ -125,6 +125,12 @@ pub(super) fn how_to_migrate(case: &Case<'_>) -> String {
     first.unwrap_or_default() + &how_to_run_migrations(case)
 }
 
+/// Of the newest release, which may not have gone live.
+fn has_release_command(case: &Case<'_>) -> bool {
+    let newest = case.state.releases(&case.app.name).next_back();
+    newest.is_some_and(|release| release.processes.contains_key(&ProcessName::release()))
+}
+
 fn how_to_run_migrations(case: &Case<'_>) -> String {
     let known = case.all_observed().find_map(|observed| observed.migrate_command.as_deref());
     let mut places = case.all_observed().flat_map(|observed| &observed.written);
@@ -137,6 +143,13 @@ fn how_to_run_migrations(case: &Case<'_>) -> String {
             format!("The release command creates tables, but those in a file last only in a volume. {volume}")
         }
         (Some(volume), None, _) => format!("Tables in a file last only in a volume. {volume}. Then {once}"),
+        (None, _, Some(_)) if has_release_command(case) => {
+            let settings = case.command("settings list");
+            format!(
+                "The app has a release command, which {settings} shows. Make sure that it runs the migrations, \
+                 add any that are missing, and deploy again"
+            )
+        }
         (None, Some(_), _) => format!("Run the app's migrations before each release: {release}"),
         (None, None, Some(Attached { service, .. })) => {
             format!(
