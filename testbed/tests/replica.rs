@@ -126,8 +126,9 @@ fn full_disks_and_a_blackout_leave_a_usable_replica(world: &World) -> Result<()>
     let (lab, machines, (own, replica)) = (&journal.lab, &journal.lab.machines, journal.sites()?);
     for site in [replica, own] {
         let known = journal.data()?.replica.and_then(|replica| replica.error);
-        machines.disk(site)?.fill()?;
         until("the update to fail", 2 * PATIENCE, || {
+            // Each time, since an agent with a full disk removes unused images and build caches.
+            machines.disk(site)?.fill()?;
             sleep(Duration::from_millis(500));
             let error = journal.data()?.replica.and_then(|replica| replica.error);
             ensure!(error != known && error.as_ref().is_some_and(|why| why.contains("space")), "{error:?}");
