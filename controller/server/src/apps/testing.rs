@@ -1,5 +1,7 @@
 //! A state with a running app, for tests.
 
+use std::collections::BTreeMap;
+
 use pontoon_core::command::*;
 use pontoon_core::{Command, Entry, KeyedCommand, Reply, State, level};
 use pontoon_model::*;
@@ -22,24 +24,9 @@ pub(crate) fn cluster(schedule: &str) -> (State, Timestamp) {
     let runtime = RuntimeKind::Docker;
     apply(&mut state, now, RegisterHost { name: host.clone(), site, incarnation: Incarnation(1), capacity, runtime });
     let job = Job { schedule: schedule.into(), command: "tidy".into(), timezone: None, timeout_secs: Some(600) };
-    let blob = BlobRef { digest: Digest([7; 32]), size: MemoryBytes(1) };
-    let build = BuildSource {
-        app: app.clone(),
-        source: blob,
-        language: Language::Python,
-        processes: [(ProcessName::web(), Process { command: "serve".into() })].into(),
-        health: HealthCheck::default(),
-        settings: ReleaseSettings { jobs: [("tidy".to_owned(), job)].into(), ..ReleaseSettings::default() }.into(),
-        beside: None,
-    };
-    let Reply::Build(build) = apply(&mut state, now, build) else { panic!() };
-    let place = pontoon_core::Op::PlaceBuild { build, version: state.index(), host: host.clone() };
-    apply(&mut state, now, ApplyPlan { ops: vec![place] });
-    let outcome = BuildOutcome::Succeeded { bundle: blob };
-    let Reply::Release { deployment, .. } = apply(&mut state, now, ReportBuild { host: host.clone(), build, outcome })
-    else {
-        panic!()
-    };
+    let processes = [(ProcessName::web(), Process { command: "serve".into() })].into();
+    let settings = ReleaseSettings { jobs: [("tidy".to_owned(), job)].into(), ..ReleaseSettings::default() };
+    let deployment = build(&mut state, now, processes, settings);
     let (process, size) = (ProcessName::web(), Size::default());
     let op = pontoon_core::Op::PlaceServo { app, process, deployment, host: host.clone(), size };
     apply(&mut state, now, ApplyPlan { ops: vec![op] });
@@ -48,6 +35,34 @@ pub(crate) fn cluster(schedule: &str) -> (State, Timestamp) {
     let version = state.deployment(deployment).unwrap().version;
     apply(&mut state, now, ApplyPlan { ops: vec![pontoon_core::Op::SwitchDeployment { deployment, version }] });
     (state, now)
+}
+
+/// Builds a release of the app in [`cluster`], and returns the deployment that this starts.
+pub(crate) fn build(
+    state: &mut State,
+    now: Timestamp,
+    processes: BTreeMap<ProcessName, Process>,
+    settings: ReleaseSettings,
+) -> DeploymentId {
+    let (app, host): (AppName, HostName) = ("shop".parse().unwrap(), "a".parse().unwrap());
+    let blob = BlobRef { digest: Digest([7; 32]), size: MemoryBytes(1) };
+    let source = BuildSource {
+        app,
+        source: blob,
+        language: Language::Python,
+        processes,
+        health: HealthCheck::default(),
+        settings: settings.into(),
+        beside: None,
+    };
+    let Reply::Build(build) = apply(state, now, source) else { panic!("no build has started") };
+    let place = pontoon_core::Op::PlaceBuild { build, version: state.index(), host: host.clone() };
+    apply(state, now, ApplyPlan { ops: vec![place] });
+    let outcome = BuildOutcome::Succeeded { bundle: blob };
+    let Reply::Release { deployment, .. } = apply(state, now, ReportBuild { host, build, outcome }) else {
+        panic!("the build has made no release")
+    };
+    deployment
 }
 
 /// As the agent of the host in [`cluster`].

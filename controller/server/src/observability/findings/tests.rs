@@ -1,15 +1,12 @@
 use std::time::Duration;
 
-use pontoon_core::{Op, Reply};
-use pontoon_model::{
-    BlobRef, BuildOutcome, CpuMillis, Digest, HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings,
-};
+use pontoon_model::{CpuMillis, MemoryBytes, Process, ProcessName, ReleaseSettings};
 use pontoon_proto::observed::{SetAside, Written};
 use pontoon_proto::{HostUsage, ServoUsage};
 
 use super::databases::Attached;
 use super::*;
-use crate::apps::testing::{apply, cluster};
+use crate::apps::testing::{apply, build, cluster};
 
 struct Scene {
     state: State,
@@ -40,28 +37,6 @@ impl Scene {
         Case { state, app, reports, attached: attached.as_slice(), now: *now, shows_commands: *shows_commands }
             .findings()
             .findings
-    }
-
-    fn build_with_release_command(&mut self, line: &str) {
-        let Self { state, now, .. } = self;
-        let servo = state.servos().next().unwrap().clone();
-        let mut processes = state.live_release(&servo.app).unwrap().processes.clone();
-        processes.insert(ProcessName::release(), Process { command: line.into() });
-        let blob = BlobRef { digest: Digest([8; 32]), size: MemoryBytes(1) };
-        let source = command::BuildSource {
-            app: servo.app.clone(),
-            source: blob,
-            language: Language::Python,
-            processes,
-            health: HealthCheck::default(),
-            settings: ReleaseSettings::default().into(),
-            beside: None,
-        };
-        let Reply::Build(build) = apply(state, *now, source) else { panic!("no build has started") };
-        let place = Op::PlaceBuild { build, version: state.index(), host: servo.host.clone() };
-        apply(state, *now, command::ApplyPlan { ops: vec![place] });
-        let outcome = BuildOutcome::Succeeded { bundle: blob };
-        apply(state, *now, command::ReportBuild { host: servo.host.clone(), build, outcome });
     }
 
     fn ids(&self) -> String {
@@ -143,7 +118,9 @@ fn advice_on_missing_tables_does_not_replace_a_release_command() {
     scene.observed.symptoms.insert(Symptom::MissingTable { name: "users".into() });
     assert!(scene.findings()[0].fix.contains("release=COMMAND"), "{:?}", scene.findings());
 
-    scene.build_with_release_command("npm run migrate");
+    let processes = [(ProcessName::web(), "serve"), (ProcessName::release(), "npm run migrate")];
+    let processes = processes.map(|(name, line)| (name, Process { command: line.into() }));
+    build(&mut scene.state, scene.now, processes.into(), ReleaseSettings::default());
     for known in [None, Some("prisma migrate deploy")] {
         scene.observed.migrate_command = known.map(Into::into);
         let fix = &scene.findings()[0].fix;
