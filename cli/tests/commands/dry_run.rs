@@ -66,8 +66,8 @@ fn it_needs_no_cluster_and_no_login() {
 
 #[test]
 fn it_shows_the_migrations_that_a_new_app_would_run() {
-    let with_server = "proposed for a new app: the release command npm run migrate (for the new database)\n";
-    let with_file = "proposed for a new app: the start command npm run migrate && ";
+    let with_server = "proposed for a new app: release command: npm run migrate (for the new database)\n";
+    let with_file = "proposed for a new app: start command: npm run migrate && ";
     for (driver, expected) in [("pg", with_server), ("better-sqlite3", with_file)] {
         let folder = source("name = \"shop\"\n");
         let package = json!({
@@ -79,6 +79,17 @@ fn it_shows_the_migrations_that_a_new_app_would_run() {
         assert_ended(&output, 0);
         assert!(text(&output.stdout).contains(expected), "{}", text(&output.stdout));
     }
+}
+
+#[test]
+fn it_names_the_secrets_that_a_new_app_would_get() {
+    let folder = source("name = \"shop\"\n");
+    let package = json!({ "dependencies": { "next-auth": "4" }, "scripts": { "start": "node server.js" } });
+    fs::write(folder.path().join("package.json"), package.to_string()).unwrap();
+    let output = pontoon(folder.path(), &["deploy", "--dry-run"], None);
+    assert_ended(&output, 0);
+    let expected = "proposed for a new app: secrets: NEXTAUTH_SECRET (generated)\n";
+    assert!(text(&output.stdout).contains(expected), "{}", text(&output.stdout));
 }
 
 #[test]

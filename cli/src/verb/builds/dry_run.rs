@@ -195,14 +195,16 @@ impl Needs {
     }
 }
 
-/// The databases and commands that the plan for a new app adds to what its source declares.
+/// The databases, commands and secrets that the plan for a new app adds to what its source declares.
 fn additions(proposal: &Proposal, needs: &Needs) -> Vec<String> {
     let databases = proposal.databases.iter().filter(|one| !needs.databases.contains_key(&one.variable));
     let databases = databases.map(|one| format!("{} as {} ({})", one.kind, one.variable, one.because));
-    let migration = proposal.migration.iter().filter(|_| proposal.has_stored_settings);
-    let release = migration.map(|line| format!("the release command {line} (for the new database)"));
-    let start = proposal.migrating_start.iter().map(|line| format!("the start command {line} (for SQLite)"));
-    databases.chain(release).chain(start).collect()
+    let others = [
+        ("release command", proposal::describe_release_command(proposal)),
+        ("start command", proposal::describe_start_command(proposal)),
+        ("secrets", proposal::describe_secrets(proposal)),
+    ];
+    databases.chain(others.into_iter().filter_map(|(label, text)| Some(format!("{label}: {}", text?)))).collect()
 }
 
 fn print(format: Format, packed: &Upload, detected: Detected, proposal: Option<&Proposal>) -> anyhow::Result<()> {

@@ -267,10 +267,11 @@ pub fn creation(database: &ProposedDatabase, app: &AppName) -> Result<CreateServ
 
 /// For people: pairs of a label and its value.
 pub fn describe(proposal: &Proposal, app: &AppName) -> Result<Vec<(String, String)>, InvalidName> {
-    let mut rows = Vec::from_iter(proposal.settings.iter().map(|(key, one)| match (key, &proposal.migrating_start) {
-        (SettingKey::Start, Some(command)) => (key.to_string(), format!("{command} (with migrations for SQLite)")),
-        _ => (key.to_string(), one.to_string()),
-    }));
+    let mut rows =
+        Vec::from_iter(proposal.settings.iter().map(|(key, one)| match (key, describe_start_command(proposal)) {
+            (SettingKey::Start, Some(text)) => (key.to_string(), text),
+            _ => (key.to_string(), one.to_string()),
+        }));
     let mut add = |label: &str, text: String| rows.push((label.to_owned(), text));
     let has_volume = proposal.settings.keys().any(|key| matches!(key, SettingKey::Volume(_)));
     if !proposal.data_folders.is_empty() {
@@ -284,20 +285,32 @@ pub fn describe(proposal: &Proposal, app: &AppName) -> Result<Vec<(String, Strin
     if proposal.databases.is_empty() {
         add("database", "none to create".into());
     }
-    match &proposal.migration {
-        Some(command) if proposal.has_stored_settings => add("release", format!("{command} (for the new database)")),
-        Some(command) => {
-            add(
-                "release",
-                format!("none, as storing one needs feature level 7; add `release: {command}` to a Procfile"),
-            );
-        }
-        None => {}
+    if let Some(text) = describe_release_command(proposal) {
+        add("release", text);
     }
-    let secrets = Vec::from_iter(proposal.secrets.keys().chain(&proposal.generated));
-    if !secrets.is_empty() {
-        add("secrets", format!("{} (generated)", listed(&secrets)));
+    if let Some(text) = describe_secrets(proposal) {
+        add("secrets", text);
     }
     add("memory", proposal.memory.to_string());
     Ok(rows)
+}
+
+/// The start command, if it runs the migrations first.
+pub fn describe_start_command(proposal: &Proposal) -> Option<String> {
+    proposal.migrating_start.as_ref().map(|command| format!("{command} (with migrations for SQLite)"))
+}
+
+/// The release command that runs the migrations, or why there is none although the app has some.
+pub fn describe_release_command(proposal: &Proposal) -> Option<String> {
+    let command = proposal.migration.as_ref()?;
+    if !proposal.has_stored_settings {
+        return Some(format!("none, as storing one needs feature level 7; add `release: {command}` to a Procfile"));
+    }
+    Some(format!("{command} (for the new database)"))
+}
+
+/// The names of the secrets that are generated, if there are any.
+pub fn describe_secrets(proposal: &Proposal) -> Option<String> {
+    let secrets = Vec::from_iter(proposal.secrets.keys().chain(&proposal.generated));
+    (!secrets.is_empty()).then(|| format!("{} (generated)", listed(&secrets)))
 }
