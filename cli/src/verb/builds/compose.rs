@@ -109,7 +109,7 @@ pub(super) async fn upload(
     let progress = Arc::new(Progress::start());
     progress.now(&format!("uploading {}", size(total)));
     let call = call::deploy_project(name, &DeployProjectQuery { pull, ..DeployProjectQuery::default() });
-    let plan = session.client.upload(call, archive, total, super::deploy::reporter(&progress, total)).await;
+    let plan = session.client.upload(call, archive, total, super::origin::reporter(&progress, total)).await;
     drop(progress);
     let plan = plan.map_err(|error| match error.code() {
         Some(_) => anyhow::Error::from(error).context(format!("{name} was not deployed")),

@@ -1,33 +1,29 @@
 //! `pontoon deploy`: pack, upload, build, wait until it is live.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
 use pontoon_api::apps::side_release::SetSideRelease;
-use pontoon_api::builds::source::MAX_PACKED;
-use pontoon_api::query::{OutputQuery, UploadQuery};
+use pontoon_api::query::OutputQuery;
 use pontoon_api::states::BuildState;
-use pontoon_api::{
-    App, AppScale, Build, CreateApp, DownloadSource, ErrorCode, PreviewSettings, Source, StartBuild, call,
-};
+use pontoon_api::{App, AppScale, Build, CreateApp, ErrorCode, PreviewSettings, StartBuild, call};
 use pontoon_model::{AppName, DeploymentId, ProcessName, SettingKey, check_version_name};
-use pontoon_source::packed::secret_warning;
 
 use super::canary::{self, CanaryShare};
+use super::origin::{self, Origin};
 use super::staged::Staged;
-use super::{launch, releases, retry, secrets, settings, unattended, which_app};
+use super::{launch, retry, secrets, settings, which_app};
 use crate::args::{AppArg, Format};
-use crate::client::{Client, OnSent};
+use crate::client::Client;
 use crate::error::{Interrupted, Usage};
 use crate::follow::{FollowError, Follower};
 use crate::manifest::Manifest;
-use crate::pack::{self, PackError, Packed};
-use crate::progress::{Progress, size};
+use crate::pack::{PackError, Packed};
+use crate::progress::Progress;
 use crate::scale::total;
 use crate::session::Session;
 use crate::verb::apps::app::inherited_data;
@@ -190,39 +186,6 @@ pub(super) fn parse_process(text: &str) -> Result<(ProcessName, u32), String> {
     Ok((ProcessName::new(name).map_err(|error| error.to_string())?, count))
 }
 
-/// Where the source comes from.
-enum Origin {
-    Packed(Packed),
-    /// An archive and its size.
-    File(PathBuf, u64),
-    Url(String),
-}
-
-impl Origin {
-    async fn of(args: &mut DeployArgs) -> anyhow::Result<Self> {
-        let progress = Progress::start();
-        let packed = match (args.packed.take(), args.archive_url.take()) {
-            (Some(packed), _) => packed,
-            (None, Some(url)) => return Ok(Self::Url(url)),
-            (None, None) if args.is_archive() => return Ok(Self::File(args.path.clone(), length_of(&args.path)?)),
-            (None, None) => {
-                progress.now(if args.image.is_some() { "packing the image" } else { "packing the source" });
-                pack_on_thread(args).await?
-            }
-        };
-        report(&packed, args.verbose).iter().for_each(|line| progress.line(line));
-        Ok(Self::Packed(packed))
-    }
-
-    fn file(&self) -> Option<&Path> {
-        match self {
-            Self::Packed(packed) => Some(packed.file.path()),
-            Self::File(path, _) => Some(path),
-            Self::Url(_) => None,
-        }
-    }
-}
-
 /// Deploys, prints the URL, and returns the app's name.
 pub async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<AppName> {
     // The message after Ctrl-C; it changes once the build has started, which then continues on its own.
@@ -288,14 +251,14 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     let progress = Arc::new(Progress::start());
     let sending = async {
         settings::stage(client, &app, stored).await?;
-        send(client, &app, &origin, &progress).await
+        origin::send(client, &app, &origin, &progress).await
     };
     let source = match sending.await {
         Ok(source) => source,
         Err(error) if plan.is_some() => return Err(error.context(launch::how_to_continue(&app))),
         Err(error) => return Err(undo(client, &app, before.is_none(), error, &progress).await),
     };
-    progress.line(&describe(&source, &origin, args.image.as_deref()));
+    progress.line(&origin::describe(&source, &origin, args.image.as_deref()));
     source.plan.iter().for_each(|line| progress.line(&format!("  {}", output::escaped(line))));
     source.notes.iter().for_each(|note| progress.line(&output::escaped(note)));
     if let Origin::Packed(packed) = &origin {
@@ -353,33 +316,6 @@ pub(super) fn note_compose_file(path: &Path) {
     }
 }
 
-/// Names the files that were left out, and those that look like secrets.
-fn report(packed: &Packed, verbose: bool) -> Vec<String> {
-    let special =
-        packed.left_out.iter().map(|path| format!("skipped (not a file, folder or link): {}", path.display()));
-    let mut lines = Vec::from_iter(special);
-    if verbose {
-        lines.extend(packed.ignored.iter().map(|path| match packed.installed.contains(path) {
-            true => format!("skipped (the build installs the packages itself): {}", path.display()),
-            false => format!("ignored: {}", path.display()),
-        }));
-    } else {
-        lines.extend(packed.ignored_note().map(|note| output::escaped(&note).to_string()));
-    }
-    lines.extend(packed.warnings.iter().map(|warning| output::escaped(warning).to_string()));
-    lines.extend(packed.secrets.iter().map(|path| secret_warning(path)));
-    lines
-}
-
-/// The length of an archive, which the controllers must accept.
-pub(super) fn length_of(archive: &Path) -> anyhow::Result<u64> {
-    let length = fs::metadata(archive).with_context(|| format!("cannot read {}", archive.display()))?.len();
-    if length > MAX_PACKED.0 {
-        bail!("{} is {}, but the size limit of a source is {MAX_PACKED}", archive.display(), size(length));
-    }
-    Ok(length)
-}
-
 /// Process types that somebody has scaled, or seen at their scale, before this deploy: 0 servos of them are no
 /// surprise.
 fn scaled_on_purpose<'a>(before: Option<&'a App>, manifest: &'a Manifest) -> BTreeSet<&'a ProcessName> {
@@ -422,14 +358,6 @@ pub(super) fn manifest_of(args: &DeployArgs) -> anyhow::Result<Manifest> {
     }
 }
 
-/// Packs on another thread, so that Ctrl-C works meanwhile.
-pub(super) async fn pack_on_thread(args: &DeployArgs) -> anyhow::Result<Packed> {
-    let (path, Some(image)) = (args.path.clone(), args.image.clone()) else {
-        return unattended::pack(&args.path, args.manifest.as_deref()).await;
-    };
-    unattended::on_thread(move || Ok(pack::pack_image(&path, &image)?)).await
-}
-
 /// Destroys the app again if this command created it and its source was refused. Returns the error to report.
 async fn undo(
     client: &Client,
@@ -465,69 +393,11 @@ async fn create_app(client: &Client, app: &AppName, progress: &Progress) -> anyh
     Ok(None)
 }
 
-/// Gives the source to a controller.
-async fn send(client: &Client, app: &AppName, origin: &Origin, progress: &Arc<Progress>) -> anyhow::Result<Source> {
-    match origin {
-        Origin::Packed(packed) => upload(client, app, packed.file.path(), packed.size, progress).await,
-        Origin::File(path, size) => upload(client, app, path, *size, progress).await,
-        Origin::Url(url) => {
-            progress.now("a controller is downloading the archive");
-            Ok(client.send(call::download_source(app, &DownloadSource { url: url.to_owned() })).await?)
-        }
-    }
-}
-
-async fn upload(
-    client: &Client,
-    app: &AppName,
-    archive: &Path,
-    total: u64,
-    progress: &Arc<Progress>,
-) -> anyhow::Result<Source> {
-    progress.now(&format!("uploading {}", size(total)));
-    Ok(client
-        .upload(call::upload_source(app, &UploadQuery::default()), archive, total, reporter(progress, total))
-        .await?)
-}
-
-pub(super) fn reporter(progress: &Arc<Progress>, total: u64) -> OnSent {
-    let progress = Arc::downgrade(progress);
-    Arc::new(move |done| {
-        if let Some(progress) = progress.upgrade() {
-            progress.bytes(done, total);
-        }
-    })
-}
-
-fn describe(source: &Source, origin: &Origin, image: Option<&str>) -> String {
-    let what = match image {
-        Some(image) => format!("image {image}"),
-        None => format!("{}, detected by {}", releases::runtime(&source.runtime, source.language), source.because),
-    };
-    let from = source.top_folder.as_ref().map(|folder| format!(" in the folder {folder}")).unwrap_or_default();
-    let files = output::counted(source.files, "file");
-    let processes: Vec<String> = processes(&source.processes).collect();
-    let (done, bytes) = match origin {
-        Origin::Packed(packed) => ("uploaded", packed.size),
-        Origin::File(_, size) => ("uploaded", *size),
-        Origin::Url(_) => ("downloaded", source.size),
-    };
-    format!("{done} {files}{from} ({}): {what}; {}", size(bytes), processes.join("; "))
-}
-
-/// The app's processes, each with its command.
-pub(super) fn processes(commands: &BTreeMap<ProcessName, String>) -> impl Iterator<Item = String> {
-    commands.iter().map(|(name, command)| match command.as_str() {
-        "" => format!("{name}: the image's own command"),
-        command => format!("{name}: {command}"),
-    })
-}
-
 /// Uploads a source that the client has made, and starts its build.
 pub(crate) async fn start_build(client: &Client, app: &AppName, packed: &Packed) -> anyhow::Result<Build> {
     let progress = Arc::new(Progress::start());
-    report(packed, false).iter().for_each(|line| progress.line(line));
-    let source = upload(client, app, packed.file.path(), packed.size, &progress).await?.digest;
+    origin::print_report(packed, false, &progress);
+    let source = origin::upload(client, app, packed.file.path(), packed.size, &progress).await?.digest;
     Ok(client.send(call::start_build(app, &StartBuild::of(source))).await?)
 }
 
@@ -611,18 +481,6 @@ mod tests {
             "labels": {}, "scale": scale, "waiting": [],
         }))
         .unwrap()
-    }
-
-    #[test]
-    fn installed_packages_are_named_once() {
-        let mut packed = Packed::new(tempfile::NamedTempFile::new().unwrap(), 0, Vec::new());
-        packed.ignored = vec![".env".into(), "node_modules".into()];
-        packed.installed = vec!["node_modules".into()];
-        assert_eq!(report(&packed, false), ["left out: .env, node_modules"]);
-        assert_eq!(
-            report(&packed, true),
-            ["ignored: .env", "skipped (the build installs the packages itself): node_modules"]
-        );
     }
 
     #[test]

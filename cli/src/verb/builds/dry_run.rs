@@ -16,7 +16,8 @@ use pontoon_source::{Detected, History, Prepared, proposal};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::deploy::{DeployArgs, length_of, manifest_of, note_compose_file, pack_on_thread, processes};
+use super::deploy::{DeployArgs, manifest_of, note_compose_file};
+use super::origin::{length_of, pack_on_thread, processes};
 use super::{releases, which_app};
 use crate::args::{Format, GlobalArgs};
 use crate::client::{Client, ClientError};

@@ -12,6 +12,7 @@ pub(crate) mod git;
 mod images;
 mod import;
 mod launch;
+mod origin;
 pub(crate) mod project;
 mod registry;
 mod releases;
