@@ -4,6 +4,7 @@ mod everyday;
 mod operations;
 mod read_only;
 mod team;
+mod valkey_power_loss;
 mod valkey_transfer;
 mod versions;
 

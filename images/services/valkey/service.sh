@@ -40,6 +40,21 @@ EOF
     exec setsid valkey-server /tmp/valkey.conf "$@"
 }
 
+trailing_zeros() { { tail --bytes 1M "$1" | tr -c '\0' '\n'; echo; } | tail -n 1 | tr -d '\n' | wc --bytes; } # FILE
+
+# After a power loss, the log can end in zeros where its last writes have not reached the disk. Valkey refuses such a
+# log, but not one that ends within a command. Every whole command ends in a line feed, so none of those is touched.
+trim_log() {
+    local manifest=/data/appendonlydir/appendonly.aof.manifest log zeros
+    [ -f $manifest ] || return 0
+    log=/data/appendonlydir/$(sed -n 's/^file \([^ ]*\) .*type i.*/\1/p' $manifest | tail -n 1)
+    [ -f "$log" ] || return 0
+    while zeros=$(trailing_zeros "$log") && ((zeros > 0)); do
+        echo "removing $zeros zero bytes from the end of $log; a power loss leaves those"
+        truncate --size "-$zeros" "$log"
+    done
+}
+
 # Valkey forgets them when it stops.
 save_settings() (
     local now
@@ -86,6 +101,7 @@ reports() { [[ $(valkey-cli info persistence) == *$1* ]]; }
 case $1 in
     serve)
         lock_volume
+        trim_log
         # The agent gives a member its role (agent/src/data/replication/valkey), and trusts only files with a timeline.
         if [ -n "${PONTOON_MEMBER:-}" ]; then
             [ -s /data/appendonlydir/appendonly.aof.manifest ] || rm -f /data/timeline
