@@ -122,4 +122,4 @@ pub use {access::token, apps::side_release, base::labels, machines::epoch};
 kinds!(Model);
 
 /// The newest feature level that this version of Pontoon can read and write (docs/decisions/0006).
-pub const NEWEST_LEVEL: u32 = if cfg!(feature = "next-level") { 8 } else { 7 };
+pub const NEWEST_LEVEL: u32 = if cfg!(feature = "next-level") { 9 } else { 8 };

@@ -22,7 +22,7 @@ pub struct RaiseFeatureLevel {
 
 /// Stands in for a command of a later Pontoon version; exists only in test builds.
 #[cfg(feature = "next-level")]
-#[wire(kind = 290, level = 8)]
+#[wire(kind = 290, level = 9)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NextLevelProbe {
     pub app: pontoon_model::AppName,

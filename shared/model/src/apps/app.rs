@@ -76,7 +76,7 @@ pub struct App {
     pub dismissed: BTreeSet<String>,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
-    #[since(8)]
+    #[since(9)]
     pub note: String,
 }
 
