@@ -44,7 +44,7 @@ impl Retiring {
 
 impl Internal {
     fn gates_file(&self) -> PathBuf {
-        self.file.with_file_name("gates")
+        self.file.with_file_name("member-gates")
     }
 
     /// Whether a servo of this host may open or get a connection.

@@ -273,6 +273,24 @@ async fn clients_are_held_until_the_gate_opens() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_retired_agent_follows_the_next_one_beside_the_gates_of_containers() {
+    let scene = Scene::new(Some(MemberUse::Write)).await;
+    for folder in ["gates", "start-gates"] {
+        std::fs::create_dir(scene.folder.path().join(folder)).unwrap();
+    }
+    let (retired, next) = (&scene.a, &scene.b.internal);
+    let _connection = retired.retirement.hold();
+    let mut gates = retired.gates.subscribe();
+    tokio::select! {
+        () = next.save_gates() => unreachable!(),
+        ended = retired.follow_successor() => panic!("the connection is closed: {ended:?}"),
+        followed = timeout(Duration::from_secs(60), gates.wait_for(|all| all.get(&SERVO).copied() == OPEN)) => {
+            assert!(followed.is_ok());
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_connection_survives_when_its_server_becomes_a_member_and_then_follows_table_and_gate() {
     for by_gate in [false, true] {

@@ -11,6 +11,7 @@ use pontoon_model::{Confinement, HostAccess};
 
 use super::host_access::HOST_NETWORK;
 use crate::runtime::docker::DockerSettings;
+use crate::runtime::docker::servos::gate;
 use crate::runtime::docker::storage::{caches, files};
 
 /// What one container may have of its host.
@@ -26,7 +27,7 @@ pub(in crate::runtime::docker) struct Allowance {
 
 impl Allowance {
     pub(in crate::runtime::docker) fn of_servo(settings: &DockerSettings, granted: &HostAccess) -> Self {
-        let own = [&settings.volumes, &settings.mounts, &settings.init, &settings.init.with_file_name("gates")];
+        let own = [&settings.volumes, &settings.mounts, &settings.init, &gate::folder(settings)];
         let paths = own.into_iter().cloned().chain(files::folder(settings).ok()).collect();
         Self { paths, volumes: None, granted: granted.clone() }
     }

@@ -13,7 +13,7 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-use crate::runtime::docker::DockerRuntime;
+use crate::runtime::docker::{DockerRuntime, DockerSettings};
 use crate::runtime::{Found, FoundState, Launch, RuntimeError};
 
 const INSIDE: &str = "/.pontoon/gate";
@@ -32,10 +32,20 @@ fn made_from(launch: &Launch) -> (ServoSpec, Option<u16>) {
     (ServoSpec { replaces: None, ..launch.spec.clone() }, launch.port)
 }
 
+/// On the disk, since a container needs its gate again after a reboot.
+pub(in crate::runtime::docker) fn folder(settings: &DockerSettings) -> PathBuf {
+    settings.init.with_file_name("start-gates")
+}
+
+/// The containers of version 1.1 keep the gate that they have mounted. On other hosts, `gates` is a file.
+fn path(settings: &DockerSettings, servo: ServoId) -> PathBuf {
+    let former = settings.init.with_file_name("gates").join(servo.to_string());
+    if former.exists() { former } else { folder(settings).join(servo.to_string()) }
+}
+
 impl DockerRuntime {
-    /// On the disk, since the container needs it again after a reboot.
     fn gate(&self, servo: ServoId) -> PathBuf {
-        self.settings.init.with_file_name("gates").join(servo.to_string())
+        path(&self.settings, servo)
     }
 
     pub(super) fn is_gate_closed(&self, servo: ServoId) -> bool {
@@ -122,5 +132,24 @@ impl DockerRuntime {
                 std::future::pending().await
             }
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::docker::engine::mock;
+
+    #[test]
+    fn a_gate_can_be_closed_whatever_version_1_1_has_left() {
+        for was_folder in [false, true] {
+            let data = tempfile::tempdir().unwrap();
+            let settings = DockerSettings { init: data.path().join("init"), ..mock::settings() };
+            let former = data.path().join(if was_folder { "gates/s1" } else { "gates" });
+            let close = |gate: &PathBuf| fs::create_dir_all(gate.parent().unwrap()).and_then(|()| fs::write(gate, ""));
+            close(&former).unwrap();
+            assert_eq!(path(&settings, ServoId(1)) == former, was_folder);
+            close(&path(&settings, ServoId(2))).unwrap();
+        }
     }
 }
