@@ -7,6 +7,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -30,11 +31,13 @@ pub(crate) struct Serials {
     started: Instant,
     /// The state folders whose serial the leader has confirmed since. Its lock also orders all changes of serials.
     confirmed: Arc<Mutex<BTreeSet<PathBuf>>>,
+    /// Servos that wait ask several times a second.
+    has_warned: Arc<AtomicBool>,
 }
 
 impl Serials {
     pub(super) fn new(root: PathBuf) -> Self {
-        Self { root, started: Instant::now(), confirmed: Arc::default() }
+        Self { root, started: Instant::now(), confirmed: Arc::default(), has_warned: Arc::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
@@ -50,10 +53,14 @@ impl Serials {
         if self.started.elapsed() < WAIT {
             return false;
         }
-        if let Err(error) = File::create(state.join(UNCONFIRMED)).and_then(|_| file::sync_folder(&state)) {
-            tracing::warn!(%error, folder, "cannot record that a volume is used before the leader has checked it");
+        // Without the marker, a newer copy could replace what the servo writes.
+        let marked = File::create(state.join(UNCONFIRMED)).and_then(|_| file::sync_folder(&state));
+        if let Err(error) = &marked
+            && !self.has_warned.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(%error, folder, "cannot record that a volume is used, so its servos wait for a controller");
         }
-        true
+        marked.is_ok()
     }
 
     /// See [`pontoon_proto::Transfer::VolumeSerial`].

@@ -48,6 +48,19 @@ async fn servos_wait_for_the_leader_and_a_start_without_it_is_remembered() {
     assert_eq!(host.confirm(9, 10), (Some(6), false));
 }
 
+#[tokio::test(start_paused = true)]
+async fn servos_keep_waiting_if_their_start_cannot_be_remembered() {
+    let mut host = Host::with("");
+    host.confirm(0, 5);
+    host.restart();
+    let state = host.volumes.root.join(FOLDER).with_added_extension(crate::data::volumes::folder::STATE);
+    std::os::unix::fs::symlink("missing/folder", state.join("used-unconfirmed")).unwrap();
+    tokio::time::advance(WAIT).await;
+    assert!(!host.volumes.serials.admit(FOLDER));
+    host.confirm(5, 6);
+    assert!(host.volumes.serials.admit(FOLDER));
+}
+
 #[tokio::test]
 async fn copies_are_listed_without_the_volumes() {
     let host =
