@@ -112,6 +112,9 @@ pub const TWO_MEMBERS: u32 = 6;
 /// From this level on the reports of members have notes.
 pub const MEMBER_NOTES: u32 = 6;
 
+/// From this level on members report whether their disk may be an older one (decision 0076).
+pub const MEMBER_DISKS: u32 = 8;
+
 /// From this level on PostgreSQL's files stay on their architecture, unless a person names a host.
 pub(crate) const DATA_ARCHITECTURE: u32 = 6;
 
@@ -166,6 +169,9 @@ pub const STABLE_END_TIME: u32 = 6;
 
 /// From this level on, serials show when a disk has gone back in time (decision 0060).
 pub const SERIALS: u32 = 7;
+
+/// From this level on a snapshot and its serial are recorded by one command.
+pub const SNAPSHOT_SERIALS: u32 = 8;
 
 /// From this level on an automatic rollback that fails gives the live release its settings back.
 pub const UNDONE_ROLLBACKS: u32 = 7;

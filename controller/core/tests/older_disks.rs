@@ -64,6 +64,23 @@ fn older_volumes_that_may_have_something_new_wait_for_a_person() {
 }
 
 #[test]
+fn a_snapshot_and_its_serial_are_recorded_together_or_not_at_all() {
+    let mut world = replicated(Failover::Manual);
+    let source = Holder::source(world.state.volumes_of(&app()).unwrap());
+    let location = Location::on(&name("c"), "notes/_snapshot.1".to_owned());
+    let snapshot = VolumeSnapshot::new(world.now, location, 1, Digest::of(b""), ["data".into()].into());
+    let stored = TaskStep::StoredWithSerial { snapshot: snapshot.into(), folders: source.paths(), serial: 90 };
+    let before = source.last_copy(&world.state);
+    start(&mut world, VolumeAction::Snapshot).unwrap();
+    let late = AdvanceVolumeTask { app: app(), attempt: u64::MAX, step: stored.clone() };
+    refused(world.apply(late), RejectedKind::Conflict, "was restarted");
+    assert_eq!(source.last_copy(&world.state), before);
+    step(&mut world, stored).unwrap();
+    assert_eq!(source.last_copy(&world.state), Some(LastCopy::at(90, CopyKind::Snapshot)));
+    assert_eq!(copies(&world).snapshots.len(), 1);
+}
+
+#[test]
 fn keeping_older_volumes_sets_the_newer_replica_aside() {
     let (mut world, note) = with_older("a");
     refused(world.apply(KeepOlderVolumes { app: app() }), RejectedKind::Conflict, "nothing to choose");

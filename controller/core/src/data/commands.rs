@@ -81,6 +81,8 @@ pub enum TaskStep {
     CaughtUp,
     /// Ends the rehearsal of an upgrade.
     Rehearsed(pontoon_model::operations::Rehearsal),
+    /// Like `Stored`, and records the serial that these folders got for the snapshot. From feature level 8 on.
+    StoredWithSerial { snapshot: Box<VolumeSnapshot>, folders: Vec<String>, serial: u64 },
 }
 
 /// Records whether the libraries of a PostgreSQL server sort text differently from those that built its indexes.

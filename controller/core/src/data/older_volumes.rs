@@ -144,17 +144,21 @@ impl State {
     }
 
     pub(crate) fn note_copy(&mut self, NoteCopy { app, folders, copy }: &NoteCopy) -> Outcome {
+        self.record_copy(app, folders, *copy);
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn record_copy(&mut self, app: &AppName, folders: &[String], copy: LastCopy) {
         let in_use: BTreeSet<String> = Holder::all(self, app).iter().flat_map(Holder::paths).collect();
         self.change_copies(app, |copies| {
             for folder in folders {
                 // A long snapshot ends after copies that began later.
                 if copies.last_copies.get(folder).is_none_or(|known| known.serial <= copy.serial) {
-                    copies.last_copies.insert(folder.clone(), *copy);
+                    copies.last_copies.insert(folder.clone(), copy);
                 }
             }
             copies.last_copies.retain(|folder, _| in_use.contains(folder));
         });
-        Ok(Reply::Done)
     }
 
     pub(crate) fn note_older_folders(&mut self, note: &NoteOlderFolders) -> Outcome {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use pontoon_model::operations::StepResult;
 use pontoon_model::{
-    AppName, Architecture, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, RecoveryTarget,
-    Scale, ServiceSettings, Servo, Takeover, Volume, VolumeAction, VolumeTask, VolumesRow,
+    AppName, Architecture, CopyKind, Count, Desired, EndedTask, HostName, HostState, LastCopy, Location, ProcessName,
+    RecoveryTarget, Scale, ServiceSettings, Servo, Takeover, Volume, VolumeAction, VolumeTask, VolumesRow,
 };
 
 use crate::apps::lifecycle::nothing_live;
@@ -334,7 +334,10 @@ impl State {
                 self.end_volume_task(app, None);
             }
             TaskStep::Load(host) => return self.start_loader(app, host, &task.action),
-            TaskStep::Stored(snapshot) => {
+            TaskStep::Stored(snapshot) | TaskStep::StoredWithSerial { snapshot, .. } => {
+                if let TaskStep::StoredWithSerial { folders, serial, .. } = step {
+                    self.record_copy(app, folders, LastCopy::at(*serial, CopyKind::Snapshot));
+                }
                 self.note_task_result(app, task.id, StepResult::Snapshot(self.next_snapshot_number(app)));
                 self.keep_snapshot(app, &task, snapshot);
             }

@@ -86,7 +86,11 @@ pub fn after_command(cluster: &mut Cluster, before: &State, command: &Command) {
                 cluster.breaks("no files are deleted while they are in use", location.path.clone());
             }
         }
-        Command::AdvanceVolumeTask(AdvanceVolumeTask { app, step: TaskStep::Stored(snapshot), .. }) => {
+        Command::AdvanceVolumeTask(AdvanceVolumeTask {
+            app,
+            step: TaskStep::Stored(snapshot) | TaskStep::StoredWithSerial { snapshot, .. },
+            ..
+        }) => {
             if before.volume_task(app).is_some_and(|task| task.scheduled) {
                 cluster.records.data.schedules.insert(snapshot.digest, schedule(before, app));
             }

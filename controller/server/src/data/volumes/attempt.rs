@@ -7,7 +7,7 @@ use std::time::Duration;
 use pontoon_core::command::{AdvanceVolumeTask, TaskStep};
 use pontoon_core::data::older_volumes::Holder;
 use pontoon_core::data::{volumes, wal_archive};
-use pontoon_core::{Reply, State};
+use pontoon_core::{Reply, State, level};
 use pontoon_kit::clock;
 use pontoon_model::{
     AppName, CopyKind, HostName, HostState, LastCopy, Location, Place, RecoveryTarget, Replaced, ServoStatus,
@@ -68,7 +68,13 @@ impl Attempt<'_> {
     async fn take_snapshot(&self, state: &State, row: &VolumesRow) -> io::Result<()> {
         let raised = self.copier.raise_source(&Holder::source(row)).await?;
         self.copier.claim_place(&volumes::snapshot_place(state, row)).await?;
-        let stored = self.snapshot(state, row).await?;
+        let stored = match self.snapshot(state, row).await? {
+            TaskStep::Stored(snapshot) if state.feature_level() >= level::SNAPSHOT_SERIALS => {
+                let step = TaskStep::StoredWithSerial { snapshot, folders: raised.folders, serial: raised.serial };
+                return self.step(step).await.map(drop);
+            }
+            stored => stored,
+        };
         let stored = AdvanceVolumeTask { app: self.app.clone(), attempt: self.number, step: stored };
         let (copier, app) = (self.copier.clone(), self.app.clone());
         // The end of the task drops this attempt.
