@@ -22,8 +22,8 @@ use crate::peers::connected_all;
 /// How long to wait for the feature level. A new cluster raises it within seconds.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// For hosts to register again at a new level, which takes one commit.
-const HOSTS_TIMEOUT: Duration = Duration::from_secs(2);
+/// For hosts to register again at a new level, which takes one commit, also on a busy machine.
+const HOSTS_TIMEOUT: Duration = Duration::from_secs(8);
 
 tokio::task_local! {
     /// The level to which the current request has raised the cluster.
@@ -86,8 +86,7 @@ impl Cluster {
         // A leader task has no response.
         let _ = RAISED.try_with(|raised| raised.set(Some(level)));
         state_at(&self.feed, index).await?;
-        self.until_hosts_registered(&machines, level).await;
-        Ok(())
+        self.until_hosts_registered(&machines, level).await
     }
 
     /// The agents and balancers of all controllers that answer. Others cannot hold the level back: a restore is needed
@@ -98,23 +97,38 @@ impl Cluster {
     }
 
     /// Until then, the planner takes their agents for older ones. It is no error if one has left meanwhile.
-    async fn until_hosts_registered(&self, machines: &[ConnectedMachine], level: u32) {
-        let is_connected = |name: &str| machines.iter().any(|one| one.role == MachineRole::Agent && one.name == name);
-        let all_registered = |state: &State| {
-            state.hosts_that_belong().filter(|host| is_connected(host.name.as_str())).all(|host| match level {
-                ..5 => host.facts.architecture.is_some(),
-                5 => host.has_level_5(),
-                _ => host.has_level_6(),
-            })
-        };
+    async fn until_hosts_registered(&self, machines: &[ConnectedMachine], level: u32) -> ApiResult<()> {
         let mut feed = self.feed.clone();
         let registering = async {
-            while !feed.look(all_registered) {
+            while !feed.look(|state| unregistered(state, machines, level)).is_empty() {
                 feed.changed().await;
             }
         };
-        let _ = timeout(HOSTS_TIMEOUT, registering).await;
+        if timeout(HOSTS_TIMEOUT, registering).await.is_ok() {
+            return Ok(());
+        }
+        let late = unregistered(&self.feed.snapshot(), &self.connected_machines().await, level);
+        if late.is_empty() {
+            return Ok(());
+        }
+        Err(ApiError::conflict(format!(
+            "the feature level is {level} now, but these hosts have not registered for it within {} s: {}. Nothing \
+             else was changed; check them with `pontoon status`, and run the command again",
+            HOSTS_TIMEOUT.as_secs(),
+            late.join(", ")
+        )))
     }
+}
+
+/// The hosts among `machines` that the state does not know at this level.
+fn unregistered(state: &State, machines: &[ConnectedMachine], level: u32) -> Vec<String> {
+    let is_connected = |name: &str| machines.iter().any(|one| one.role == MachineRole::Agent && one.name == name);
+    let late = state.hosts_that_belong().filter(|host| match level {
+        ..5 => host.facts.architecture.is_none(),
+        5 => !host.has_level_5(),
+        _ => !host.has_level_6(),
+    });
+    late.map(|host| host.name.to_string()).filter(|name| is_connected(name)).collect()
 }
 
 /// Those versions all call themselves 0.1.0, or name none.

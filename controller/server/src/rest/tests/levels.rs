@@ -102,6 +102,15 @@ async fn machines_that_are_not_upgraded_are_named() {
 }
 
 #[tokio::test]
+async fn a_command_is_refused_if_a_connected_host_does_not_register_at_the_new_level() {
+    let api = upgraded_from(5).await;
+    let _agent = api.api.connected.register(MachineRole::Agent, "nas", Some("1.0.0".to_owned()), 6);
+    let refused = post(&api, SERVICES, database(), (409, 6)).await;
+    assert!(refused.message().contains("have not registered for it within 8 s: nas"), "{}", refused.message());
+    assert_eq!(api.state().apps().count(), 0);
+}
+
+#[tokio::test]
 async fn what_the_previous_version_lacked_waits() {
     let waits = async |level, path, body| {
         let refused = post(&Fixture::upgraded_from(level).await, path, body, (409, level)).await;
