@@ -1,5 +1,6 @@
 //! Tests of the binary with a scripted controller: its output and its exit codes.
 
+mod data;
 mod domain;
 mod drain;
 mod dry_run;

@@ -156,9 +156,6 @@ async fn restore_other(session: &Session, app: &AppName, from: AppName, args: ta
 
 async fn keep(session: &Session, app: &AppName, yes: &YesArg) -> anyhow::Result<()> {
     let data = session.client.send(call::show_data(app)).await?;
-    if !data.went_back {
-        bail!("the volumes of {app} have not gone back in time, so there is nothing to choose");
-    }
     yes.confirm(app, &format!("lets {app} go on with its older files, without the writes that only its copies have"))?;
     let changed = session.client.send(call::keep_volumes(app)).await?;
     let mut done = format!("{app} goes on with its older files, and is copied again. Its snapshots expire as usual");

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Args;
-use pontoon_api::states::ServoState;
+use pontoon_api::states::{ServiceState, ServoState};
 use pontoon_api::{App, Changed, Servo, SetScale, call};
 use pontoon_model::{AppName, CpuMillis, MemoryBytes, ProcessName, SiteName};
 
@@ -154,12 +154,19 @@ pub(crate) async fn until_scaled(client: &Client, app: &AppName, processes: &[Pr
         let mut servos = client.send(call::list_servos(app)).await?;
         // Previews and canaries have their own number of servos.
         servos.retain(|servo| Some(servo.release) == now.live);
-        let wanted = |process: &ProcessName| now.scale.get(process).map_or(0, total);
+        let wanted = |process: &ProcessName| now.scale.get(process).map_or(0, total) * now.members.unwrap_or(1);
         let counted: Vec<_> =
             processes.iter().map(|process| (process, Counted::of(&servos, process), wanted(process))).collect();
         let text = counted.iter().map(|(process, have, wanted)| have.progress(process, *wanted));
         let mut text = text.collect::<Vec<_>>().join(", ");
-        if counted.iter().all(|(_, have, wanted)| have.ready == *wanted && have.all == *wanted) {
+        // Members come and go whatever the scale is, and their servos are ready before one is the primary.
+        let is_scaled = if now.members.is_some() && counted.iter().any(|(_, _, wanted)| *wanted > 0) {
+            let services = client.send(call::list_services()).await?;
+            services.iter().any(|service| service.name == *app && service.state == ServiceState::Ready)
+        } else {
+            counted.iter().all(|(_, have, wanted)| have.ready == *wanted && have.all == *wanted)
+        };
+        if is_scaled {
             return Ok(text);
         }
         let is_needed = |servo: &Servo| {
