@@ -2,6 +2,7 @@
 
 mod everyday;
 mod operations;
+mod pairs;
 mod read_only;
 mod team;
 mod valkey_power_loss;

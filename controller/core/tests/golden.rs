@@ -895,7 +895,13 @@ fn pool_settings() -> PoolSettings {
 }
 
 fn member_report(state: MemberState) -> MemberReport {
-    MemberReport { epoch: 7, state, unreachable: [name("b")].into(), notes: Default::default() }
+    MemberReport {
+        epoch: 7,
+        state,
+        unreachable: [name("b")].into(),
+        notes: Default::default(),
+        disk: Default::default(),
+    }
 }
 
 fn member_notes() -> MemberNotes {
@@ -1267,6 +1273,29 @@ fn commands_with_later_fields() -> Vec<Command> {
             incarnation: Incarnation(1),
             reports: [(ServoId(3), MemberReport { notes: member_notes(), ..member_report(MemberState::Starting) })]
                 .into(),
+        }
+        .into(),
+        ReportMembers {
+            host: name("a"),
+            incarnation: Incarnation(1),
+            reports: [(
+                ServoId(3),
+                MemberReport {
+                    disk: MemberDisk { is_unchecked: true, progress: Some(9) },
+                    ..member_report(MemberState::Starting)
+                },
+            )]
+            .into(),
+        }
+        .into(),
+        AdvanceVolumeTask {
+            app: app(),
+            attempt: 3,
+            step: TaskStep::StoredWithSerial {
+                snapshot: snapshot().into(),
+                folders: vec!["db/data.7".into()],
+                serial: 9,
+            },
         }
         .into(),
         NoteDrill { operation: OperationId(1), measured: Measured { probes: vec![visits], ..measured() } }.into(),

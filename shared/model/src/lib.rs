@@ -68,8 +68,8 @@ pub use data::postgres_version::PostgresVersion;
 pub use data::replaced::{Replaced, SavedAs};
 pub use data::replica::{Failover, Replica, Takeover};
 pub use data::replication::{
-    Engine, Layout, Member, MemberNotes, MemberOrders, MemberReport, MemberState, Protection, ReplicationRow, Stage,
-    Standing, Term, WalPosition,
+    Engine, Layout, Member, MemberDisk, MemberNotes, MemberOrders, MemberReport, MemberState, Protection,
+    ReplicationRow, Stage, Standing, Term, WalPosition,
 };
 pub use data::serial::{CopyKind, LastCopy, OlderVolumes, PlaceSerial, PlaceSerials};
 pub use data::service::{Capability, ServiceSettings, ServiceSetup};

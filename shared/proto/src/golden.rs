@@ -359,7 +359,13 @@ fn replicated_services(text: &mut String) {
     );
     message(text, "AgentDirective::Assignment", &AgentDirective::Assignment(assignment));
     let state = MemberState::Detached { position, newest_timeline: 3 };
-    let report = MemberReport { epoch: 7, state, unreachable: [name("b")].into(), notes: Default::default() };
+    let report = MemberReport {
+        epoch: 7,
+        state,
+        unreachable: [name("b")].into(),
+        notes: Default::default(),
+        disk: Default::default(),
+    };
     message(text, "AgentMessage::Members", &AgentMessage::Members([(ServoId(3), report)].into()));
     let usage = HostUsage { lag: [(ServoId(3), [(member, 9)].into())].into(), ..HostUsage::default() };
     message(text, "AgentMessage::Usage", &AgentMessage::Usage { usage });

@@ -21,6 +21,11 @@ resumed() { cat /data/resumed 2>/dev/null || echo 0; }
 
 note_resumed() { store /data/resumed "$1"; }
 
+# The mark is in memory, so it outlives the agent, but no reboot.
+note_checked() { : >/dev/shm/pontoon-checked; }
+
+is_checked() { [ ! -e /dev/shm/pontoon-checked ] || echo t; }
+
 # How many processes of this container the kernel has killed for lack of memory.
 memory_kills() {
     cat /sys/fs/cgroup/memory.events /sys/fs/cgroup/memory/memory.oom_control 2>/dev/null |

@@ -15,7 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_kit::Backoff;
-use pontoon_model::{AppName, Engine, MemberId, MemberNotes, MemberOrders, MemberReport, MemberState, ServoId, Stage};
+use pontoon_model::{
+    AppName, Engine, MemberDisk, MemberId, MemberNotes, MemberOrders, MemberReport, MemberState, ServoId, Stage,
+};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -60,8 +62,14 @@ impl Host {
             for (servo, (app, orders)) in members {
                 let (known, _) = running.entry(servo).or_insert_with(|| {
                     let (sender, receiver) = watch::channel(orders.clone());
-                    let outputs =
-                        Outputs { host: self.clone(), servo, epoch: 0, down_since: None, ran_out_of_memory_at: None };
+                    let outputs = Outputs {
+                        host: self.clone(),
+                        servo,
+                        epoch: 0,
+                        is_unchecked: true,
+                        down_since: None,
+                        ran_out_of_memory_at: None,
+                    };
                     let task = match orders.engine {
                         Engine::Postgres => pontoon_kit::spawn(run_member::<Postgres>(outputs, app, receiver)),
                         Engine::Valkey => pontoon_kit::spawn(run_member::<Valkey>(outputs, app, receiver)),
@@ -87,6 +95,8 @@ struct Outputs {
     servo: ServoId,
     /// The newest one that is stored with its data.
     epoch: u64,
+    /// As in [`MemberDisk`].
+    is_unchecked: bool,
     /// Since when its steps have failed.
     down_since: Option<Instant>,
     ran_out_of_memory_at: Option<Instant>,
@@ -94,6 +104,10 @@ struct Outputs {
 
 impl Outputs {
     fn report(&self, state: MemberState) {
+        self.report_with_progress(state, None);
+    }
+
+    fn report_with_progress(&self, state: MemberState, progress: Option<u64>) {
         self.host.reports.send_if_modified(|all| {
             let old = all.get(&self.servo).cloned();
             // One that fails again and again has been down all the time.
@@ -106,7 +120,10 @@ impl Outputs {
             if old.as_ref().is_some_and(|old| old.state != state) {
                 notes.cannot_connect = None;
             }
-            let report = MemberReport { epoch: self.epoch, state, unreachable, notes };
+            // Otherwise a switchover could begin before the next report.
+            let is_current = matches!(state, MemberState::Streaming | MemberState::Serving { .. });
+            let disk = MemberDisk { is_unchecked: self.is_unchecked && !is_current, progress };
+            let report = MemberReport { epoch: self.epoch, state, unreachable, notes, disk };
             let is_new = old.as_ref() != Some(&report);
             if is_new {
                 tracing::info!(servo = %self.servo, epoch = self.epoch, state = ?report.state, "the state of a member has changed");
@@ -114,6 +131,15 @@ impl Outputs {
             all.insert(self.servo, report);
             is_new
         });
+    }
+
+    /// Whether its last report shows that it has all writes: it has caught up, or has won the election.
+    fn has_passed_check(&self, orders: &MemberOrders) -> bool {
+        self.host.reports.borrow().get(&self.servo).is_some_and(|report| match report.state {
+            MemberState::Streaming | MemberState::Serving { .. } => true,
+            MemberState::Detached { .. } => report.epoch == orders.term.epoch && leads(orders),
+            _ => false,
+        })
     }
 
     /// Does nothing before the first report.
@@ -203,8 +229,13 @@ async fn drive(
     backoff: &mut Backoff,
 ) -> io::Result<std::convert::Infallible> {
     outputs.epoch = server.shell().stored_epoch().await?;
+    outputs.is_unchecked = server.shell().call(&["is_checked"]).await? != "t";
     loop {
         let orders = feed.borrow_and_update().clone();
+        if outputs.is_unchecked && outputs.has_passed_check(&orders) {
+            server.shell().call(&["note_checked"]).await?;
+            outputs.is_unchecked = false;
+        }
         if orders.term.epoch > outputs.epoch {
             outputs.close();
             server.shell().store_epoch(orders.term.epoch).await?;

@@ -28,6 +28,9 @@ impl State {
                 command.name, old.incarnation, command.incarnation
             )));
         }
+        if old.as_ref().is_some_and(|old| old.incarnation != command.incarnation) {
+            self.doubt_disks_on(&command.name);
+        }
         let host = Host {
             name: command.name.clone(),
             site: command.site.clone(),

@@ -1,4 +1,5 @@
-//! Hosts that run members as agents and PostgreSQL do, with lists of numbers as their WAL. Every step can be delayed or lost.
+//! Hosts that run members as agents and their servers do, with lists of numbers as their WAL. Every step can be
+//! delayed or lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -42,6 +43,8 @@ struct Disk {
     served: Option<u64>,
     /// The last suspension that it has ended.
     resumed: u64,
+    /// Whether it was promoted, and has not replicated since.
+    is_of_primary: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -77,12 +80,17 @@ struct Running {
     report: Option<MemberReport>,
     /// The last orders that let it commit alone.
     suspended: Option<Term>,
+    /// Whether it has replicated or led since its start. Only then does Valkey know its offset.
+    has_offset: bool,
+    is_checked: bool,
 }
 
 pub struct Cluster {
     pub world: World,
     pub hosts: Vec<HostName>,
     pub sabotage: Option<Sabotage>,
+    /// Whether clients of Valkey count a write only once `WAIT 1` has confirmed it.
+    pub clients_wait: bool,
     /// Hosts that reach no other host. `world.silent` has those that reach no controller.
     pub cut_off: BTreeSet<HostName>,
     pub acknowledged: BTreeSet<u64>,
@@ -101,13 +109,18 @@ impl Cluster {
     }
 
     pub fn with_layout(hosts: &[&str], layout: Layout) -> Self {
-        let mut world = Self::single(hosts);
+        Self::of(Engine::Postgres, hosts, layout)
+    }
+
+    pub fn of(engine: Engine, hosts: &[&str], layout: Layout) -> Self {
+        let mut world = Self::single_of(engine, hosts);
         world.apply(SetReplicated::new(name("db"), Some(layout))).unwrap();
         let first = Disk { wal: vec![Record { timeline: 1, number: 0 }], ..Disk::default() };
         Self {
             hosts: world.state.hosts().map(|host| host.name.clone()).collect(),
             world,
             sabotage: None,
+            clients_wait: true,
             cut_off: BTreeSet::new(),
             acknowledged: BTreeSet::new(),
             changes: Vec::new(),
@@ -119,14 +132,24 @@ impl Cluster {
     }
 
     pub fn single(hosts: &[&str]) -> World {
+        Self::single_of(Engine::Postgres, hosts)
+    }
+
+    fn single_of(engine: Engine, hosts: &[&str]) -> World {
         let mut world = World::new();
         (2..=level::NEWEST).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
         hosts.iter().for_each(|host| add_host(&mut world, host));
         world.apply(CreateApp { name: name("db") }).unwrap();
         world.apply(PlaceVolumes { app: name("db"), host: name(&hosts[0][..1]) }).unwrap();
         let supports = [Capability::Replicas].into();
-        let service =
-            ServiceSettings { kind: "postgres".into(), connect: Some("psql".into()), supports, ..Default::default() };
+        let kind = if engine == Engine::Valkey { ServiceSettings::VALKEY } else { ServiceSettings::POSTGRES };
+        let service = ServiceSettings {
+            kind: kind.into(),
+            connect: Some("psql".into()),
+            supports,
+            revision: Some(ServiceSettings::REVISION),
+            ..Default::default()
+        };
         let volumes = [("data".into(), VolumeSettings { path: "/data".into(), ..Default::default() })].into();
         let settings = ReleaseSettings { volumes, service: Some(service), in_place: Some(true), ..Default::default() };
         world.build_with(&name("db"), HealthCheck::default(), settings).unwrap();
@@ -180,8 +203,17 @@ impl Cluster {
             }
             let Some(orders) = spec.member.filter(|_| spec.desired.is_run()) else { continue };
             let (host, servo, role) = (host.clone(), spec.id, Role::Unknown);
-            let new =
-                Running { host, servo, orders: orders.clone(), role, upstream: None, report: None, suspended: None };
+            let new = Running {
+                host,
+                servo,
+                orders: orders.clone(),
+                role,
+                upstream: None,
+                report: None,
+                suspended: None,
+                has_offset: false,
+                is_checked: false,
+            };
             let running = self.running.entry(orders.member).or_insert(new);
             running.orders.clone_from(&orders);
             if matches!(orders.term.protection, Protection::Suspended { .. }) {
@@ -210,9 +242,8 @@ impl Cluster {
         };
         let reports: BTreeMap<_, _> = self.running.values().filter_map(news).collect();
         if !reports.is_empty() && !self.world.silent.contains(host) {
-            self.world
-                .apply_unchecked(ReportMembers { host: host.clone(), incarnation: Incarnation(1), reports })
-                .unwrap();
+            let incarnation = state.host(host).unwrap().incarnation;
+            self.world.apply_unchecked(ReportMembers { host: host.clone(), incarnation, reports }).unwrap();
         }
     }
 
@@ -224,6 +255,7 @@ impl Cluster {
     pub fn crash(&mut self, host: &HostName) {
         for running in self.running.values_mut().filter(|running| running.host == *host) {
             (running.role, running.upstream) = (Role::Unknown, None);
+            (running.has_offset, running.is_checked) = (false, false);
         }
     }
 
@@ -235,6 +267,7 @@ impl Cluster {
                 self.disks.get(id).is_some_and(|disk| disk.served == Some(term.epoch) && disk.epoch == term.epoch);
             if running.role == Role::Stopped
                 && has_served
+                && running.orders.engine == Engine::Postgres
                 && term.stage == Stage::Protected
                 && !running.orders.standalone
             {
@@ -268,8 +301,13 @@ impl Cluster {
             }
             let epoch = disk.epoch;
             if let Some(state) = self.next_state(id, &mut running) {
+                running.is_checked |= matches!(state, MemberState::Streaming | MemberState::Serving { .. });
+                let has_progress =
+                    running.orders.engine == Engine::Valkey && matches!(state, MemberState::Detached { .. });
+                let progress = has_progress.then(|| self.disks[&id].wal.len() as u64);
+                let disk = MemberDisk { is_unchecked: !running.is_checked, progress };
                 running.report =
-                    Some(MemberReport { epoch, state, unreachable: BTreeSet::new(), notes: Default::default() });
+                    Some(MemberReport { epoch, state, unreachable: BTreeSet::new(), notes: Default::default(), disk });
             }
             self.running.insert(id, running);
         }
@@ -279,40 +317,59 @@ impl Cluster {
         let (orders, wal) = (running.orders.clone(), self.disks[&id].wal.clone());
         let (term, why) = (orders.term, "simulated".to_owned());
         let (leads, has_primary) = (term.primary == id, term.stage != Stage::Electing);
-        let position = wal.last().map(|last| WalPosition { timeline: last.timeline, lsn: wal.len() as u64 });
+        let is_valkey = orders.engine == Engine::Valkey;
+        let lsn = match (is_valkey, running.has_offset) {
+            (false, _) => wal.len() as u64,
+            (true, true) => WalPosition::RESTARTED_PRIMARY + wal.len() as u64,
+            (true, false) => WalPosition::RESTARTED_PRIMARY * u64::from(self.disks[&id].is_of_primary),
+        };
+        let position = wal.last().map(|last| WalPosition { timeline: last.timeline, lsn });
         let source =
             self.source(running, term.primary).filter(|_| has_primary && orders.standbys.contains(&id)).cloned();
         let deployment = self.world.state.servo(running.servo).map(|servo| servo.deployment);
+        let is_first = matches!(term.stage, Stage::Single | Stage::Securing);
+        let must_restart = orders.standalone && !(is_valkey && running.has_offset);
         let (role, state) = match (running.role.clone(), position) {
             _ if term.epoch < self.disks[&id].epoch => (Role::Unknown, MemberState::Starting),
             (Role::Stopped, _) => return None,
             (Role::Unknown, None) if orders.votes => (Role::Stopped, MemberState::Broken { why }),
+            (Role::Unknown, None) if is_valkey && source.is_none() => (Role::Unknown, MemberState::Copying),
             (Role::Unknown, None) => {
+                running.has_offset = true;
                 self.disks.get_mut(&id)?.wal = source?;
                 (Role::Following, MemberState::Starting)
             }
-            (Role::Leading(_), _) if term.stage == Stage::HandingOver => (Role::Stopped, MemberState::Down { why }),
+            // It pauses writes, and gives the standby one step to catch up.
+            (Role::Leading(leading), _) if term.stage == Stage::HandingOver && is_valkey && leading.is_open => {
+                running.role = Role::Leading(Leading { is_open: false, ..leading });
+                return None;
+            }
+            (Role::Leading(_), _) if term.stage == Stage::HandingOver => (Role::Stopped, MemberState::handed_over()),
             (Role::Leading(_), _) if deployment.is_some() && deployment == self.bad_deployment => {
                 (Role::Stopped, MemberState::Down { why })
             }
             (Role::Leading(leading), _) => self.lead(leading, &orders, &wal),
             (Role::Detached, _) if leads && has_primary => {
                 self.append(id, term.timeline);
+                (running.has_offset, running.is_checked, self.disks.get_mut(&id)?.is_of_primary) = (true, true, true);
                 (
                     Role::Leading(Leading { timeline: term.timeline, is_synchronous: true, ..Leading::default() }),
                     MemberState::Isolated,
                 )
             }
-            (_, Some(end)) if leads && has_primary && orders.standalone => {
+            (_, Some(end)) if leads && has_primary && orders.standalone && (!is_valkey || is_first) => {
+                (running.has_offset, self.disks.get_mut(&id)?.is_of_primary) = (true, true);
                 (Role::Leading(Leading { timeline: end.timeline, ..Leading::default() }), MemberState::Starting)
             }
-            _ if orders.standalone || (leads && has_primary) => (Role::Stopped, MemberState::Down { why }),
+            _ if must_restart || (leads && has_primary) => (Role::Stopped, MemberState::Down { why }),
             (Role::Unknown, Some(position)) => {
                 running.upstream = running.upstream.filter(|_| self.sabotage == Some(Sabotage::NoFence));
                 (Role::Detached, MemberState::Detached { position, newest_timeline: position.timeline })
             }
             (Role::Detached, _) if !has_primary => return None,
-            (Role::Detached, Some(end)) if term.is_continuation_of(end) => (Role::Following, MemberState::Connecting),
+            (Role::Detached, Some(end)) if is_valkey || term.is_continuation_of(end) => {
+                (Role::Following, MemberState::Connecting)
+            }
             (Role::Detached, _) => {
                 self.disks.get_mut(&id)?.wal = source?;
                 (Role::Following, MemberState::Starting)
@@ -369,16 +426,22 @@ impl Cluster {
         for id in self.on(host) {
             let Some((primary, votes)) = self.running[&id].upstream else { continue };
             let Some(source) = self.source(&self.running[&id], primary).cloned() else { continue };
-            let wal = &mut self.disks.get_mut(&id).unwrap().wal;
+            let (running, disk) = (self.running.get_mut(&id).unwrap(), self.disks.get_mut(&id).unwrap());
+            let (wal, is_valkey) = (&mut disk.wal, running.orders.engine == Engine::Valkey);
+            let is_new_timeline = wal.last().map(|last| last.timeline) != source.last().map(|last| last.timeline);
+            if is_valkey && (!running.has_offset || is_new_timeline || !source.starts_with(wal)) {
+                wal.clone_from(&source);
+            }
+            (running.has_offset, disk.is_of_primary) = (true, false);
             if !source.starts_with(wal) {
                 // PostgreSQL refuses it, too. That the standby stays behind for good is noticed at the end.
                 continue;
             }
             *wal = source[..source.len().min(wal.len().saturating_add(most))].to_vec();
             if let Role::Leading(leading) = &mut self.running.get_mut(&primary).unwrap().role
-                && votes
+                && (votes || is_valkey)
             {
-                leading.replicated = leading.replicated.max(wal.len());
+                leading.replicated = leading.replicated.max(if votes { wal.len() } else { 0 });
                 // Clients see all that is before, too.
                 self.acknowledged.extend(wal.iter().filter(|_| leading.is_open).map(|record| record.number));
             }
@@ -398,7 +461,7 @@ impl Cluster {
         };
         for (id, leading) in self.running.iter().filter_map(open).collect::<Vec<_>>() {
             self.append(id, leading.timeline);
-            if !leading.is_synchronous || self.sabotage == Some(Sabotage::Asynchronous) {
+            if !leading.is_synchronous || !self.clients_wait || self.sabotage == Some(Sabotage::Asynchronous) {
                 self.acknowledged.insert(self.written);
             }
         }
@@ -435,13 +498,30 @@ impl Cluster {
             self.world.tick(Duration::from_millis(250));
             self.write();
             self.plan();
-            for host in self.hosts.clone() {
-                self.assign(&host);
-                self.step(&host);
-                self.replicate(&host, usize::MAX);
-                self.report(&host);
-            }
+            self.hosts.clone().iter().for_each(|host| self.work(host));
         }
+    }
+
+    /// Lets the agents work until the planner makes such a change, which none of them has seen yet.
+    #[track_caller]
+    pub fn run_until(&mut self, is_wanted: fn(&ReplicationChange) -> bool) {
+        self.changes.clear();
+        for _ in 0..200 {
+            self.world.tick(Duration::from_millis(250));
+            self.plan();
+            if self.changes.iter().any(is_wanted) {
+                return;
+            }
+            self.hosts.clone().iter().for_each(|host| self.work(host));
+        }
+        panic!("only {:?}", self.changes);
+    }
+
+    pub fn work(&mut self, host: &HostName) {
+        self.assign(host);
+        self.step(host);
+        self.replicate(host, usize::MAX);
+        self.report(host);
     }
 
     pub fn lose(&mut self, host: &str) {

@@ -5,6 +5,7 @@ mod older_disks;
 mod simulation;
 mod troubles;
 mod two_members;
+mod valkey;
 
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pontoon_core::command::{DrainHost, Restart, SetReplicated};
 use pontoon_core::planner::op::ReplicationChange;
-use pontoon_model::Layout;
+use pontoon_model::{Engine, Layout};
 use proptest::prelude::Rng;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
@@ -20,11 +20,11 @@ fn seeds() -> std::ops::Range<u64> {
 }
 
 /// Returns the cluster after the faults, or the commits that were lost.
-fn simulate(seed: u64, layout: Layout, sabotage: Option<Sabotage>) -> Result<Cluster, Vec<u64>> {
+fn simulate(seed: u64, engine: Engine, layout: Layout, sabotage: Option<Sabotage>) -> Result<Cluster, Vec<u64>> {
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed.to_le_bytes(); 4].concat());
     let mut below = |limit: usize| random.next_u32() as usize % limit;
     let hosts = &["a/east", "b/west", "c/north", "d/east", "e/west"][..layout.members() + seed as usize % 3];
-    let (mut cluster, has_two) = (Cluster::with_layout(hosts, layout), layout != Layout::Three);
+    let (mut cluster, has_two) = (Cluster::of(engine, hosts, layout), layout != Layout::Three);
     cluster.sabotage = sabotage;
     cluster.run(below(2) as u32 * 10);
     for _ in 0..STEPS {
@@ -43,7 +43,7 @@ fn simulate(seed: u64, layout: Layout, sabotage: Option<Sabotage>) -> Result<Clu
             13..15 => cluster.run(2),
             360..370 => cluster.resume(&host),
             370..378 if has_two => cluster.repeat_suspension(&host),
-            378 if has_two => {
+            378 if has_two && engine == Engine::Postgres => {
                 let layout = [Layout::Two, Layout::Two, Layout::StrictTwo, Layout::Three][below(4)];
                 drop(cluster.world.apply_unchecked(SetReplicated::new(name("db"), Some(layout))));
             }
@@ -80,10 +80,10 @@ fn check(cluster: &Cluster) -> Result<(), Vec<u64>> {
 }
 
 /// Returns the planner's changes of all seeds.
-fn survive_all_seeds(layout: Layout) -> Vec<ReplicationChange> {
+fn survive_all_seeds(engine: Engine, layout: Layout) -> Vec<ReplicationChange> {
     let survive = |seed| {
-        let cluster =
-            simulate(seed, layout, None).unwrap_or_else(|lost| panic!("seed {seed} loses the commits {lost:?}"));
+        let cluster = simulate(seed, engine, layout, None)
+            .unwrap_or_else(|lost| panic!("seed {seed} loses the commits {lost:?}"));
         let members = cluster.members();
         assert!(members.is_settled() && cluster.is_identical(), "seed {seed} does not recover: {:?}", members.row);
         cluster.changes
@@ -93,7 +93,7 @@ fn survive_all_seeds(layout: Layout) -> Vec<ReplicationChange> {
 
 #[test]
 fn two_members_lose_no_commit_either_also_while_their_number_changes() {
-    let changes = survive_all_seeds(Layout::Two);
+    let changes = survive_all_seeds(Engine::Postgres, Layout::Two);
     let elections = changes.iter().filter(|change| matches!(change, ReplicationChange::Elect { .. })).count();
     let suspensions = changes.iter().filter(|change| **change == ReplicationChange::Suspend).count();
     println!("{elections} elections, {suspensions} times a primary alone");
@@ -101,8 +101,15 @@ fn two_members_lose_no_commit_either_also_while_their_number_changes() {
 }
 
 #[test]
+fn valkey_loses_no_write_that_a_replica_has_confirmed() {
+    let changes = survive_all_seeds(Engine::Valkey, Layout::Two);
+    let elections = changes.iter().filter(|change| matches!(change, ReplicationChange::Elect { .. })).count();
+    assert!(seeds().count() == 1 || elections > 2 * seeds().count(), "the faults are too mild");
+}
+
+#[test]
 fn no_acknowledged_commit_is_lost_and_the_service_recovers() {
-    let changes = survive_all_seeds(Layout::Three);
+    let changes = survive_all_seeds(Engine::Postgres, Layout::Three);
     let elections = changes.iter().filter(|change| matches!(change, ReplicationChange::Elect { .. })).count();
     let removals = changes.iter().filter(|change| matches!(change, ReplicationChange::Retire { .. })).count();
     println!("{elections} elections, {removals} voters replaced");
@@ -114,7 +121,7 @@ fn the_simulation_notices_each_broken_rule() {
     let of_three = [Sabotage::Asynchronous, Sabotage::WrongStandby, Sabotage::NoFence].map(|one| (Layout::Three, one));
     let of_two = [Sabotage::WrongStandby, Sabotage::ForgetsResuming].map(|one| (Layout::Two, one));
     for (layout, sabotage) in of_three.into_iter().chain(of_two) {
-        let is_noticed = (0..200).any(|seed| simulate(seed, layout, Some(sabotage)).is_err());
+        let is_noticed = (0..200).any(|seed| simulate(seed, Engine::Postgres, layout, Some(sabotage)).is_err());
         assert!(is_noticed, "{sabotage:?} loses nothing with {layout:?}");
     }
 }

@@ -162,7 +162,13 @@ fn a_single_server_that_is_getting_its_standby_is_left_to_start_again() {
     assert_eq!((row.members.len(), row.term.stage), (2, Stage::Single));
     let (host, servo, epoch) = (primary.host.clone(), primary.servo.unwrap(), row.term.epoch);
     let state = MemberState::Down { why: "its container is being created".into() };
-    let report = MemberReport { epoch, state, unreachable: Default::default(), notes: Default::default() };
+    let report = MemberReport {
+        epoch,
+        state,
+        unreachable: Default::default(),
+        notes: Default::default(),
+        disk: Default::default(),
+    };
     let reports = [(servo, report)].into();
     cluster.world.apply_unchecked(ReportMembers { host, incarnation: Incarnation(1), reports }).unwrap();
     let still_runs = |cluster: &mut Cluster| {

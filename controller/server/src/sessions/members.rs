@@ -15,6 +15,9 @@ pub(super) fn update(state: &State, hello: &AgentHello, reports: &Reports) -> Op
         // The command would wait for the level, and so would an election.
         reports.values_mut().for_each(|report| report.notes = Default::default());
     }
+    if state.feature_level() < pontoon_core::level::MEMBER_DISKS {
+        reports.values_mut().for_each(|report| report.disk = Default::default());
+    }
     reports.retain(|servo, report| {
         state.member_on(&hello.host, *servo).is_some_and(|(row, id)| row.members[&id].report.as_ref() != Some(report))
     });

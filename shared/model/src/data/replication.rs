@@ -165,6 +165,18 @@ pub struct MemberReport {
     pub unreachable: BTreeSet<HostName>,
     #[since(6)]
     pub notes: MemberNotes,
+    #[since(8)]
+    pub disk: MemberDisk,
+}
+
+/// What shows whether a member's disk is its newest. It may have lost power, or have been put back to an earlier state.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberDisk {
+    /// Since its container started, it has neither caught up with a primary nor won an election.
+    pub is_unchecked: bool,
+    /// Of Valkey, which forgets its offset when it stops: an offset in its timeline that the primary's disk has too.
+    /// A standby has a higher one than its primary only if that has gone back in time.
+    pub progress: Option<u64>,
 }
 
 /// What people should know about a member. No decision depends on it.
@@ -298,7 +310,24 @@ impl Term {
     }
 }
 
+impl WalPosition {
+    /// What a former primary of Valkey reports after a restart. A standby that has restarted reports less, and a server
+    /// that has kept running more.
+    pub const RESTARTED_PRIMARY: u64 = 2;
+}
+
 impl MemberState {
+    const HANDED_OVER: &str = "it has handed over";
+
+    /// A primary takes no more writes, because of a switchover. That does not say that a standby has them all.
+    pub fn handed_over() -> Self {
+        Self::Down { why: Self::HANDED_OVER.into() }
+    }
+
+    pub fn has_handed_over(&self) -> bool {
+        self.trouble() == Some(Self::HANDED_OVER)
+    }
+
     pub fn is_replicating(&self) -> bool {
         matches!(self, Self::CatchingUp | Self::Streaming)
     }

@@ -269,7 +269,7 @@ impl Step<'_> {
         self.server.checkpoint().await?;
         self.outputs.close();
         self.server.stop(Shutdown::Fast).await?;
-        Ok(down("it has handed over"))
+        Ok((Role::Stopped(MemberState::handed_over()), Duration::ZERO))
     }
 }
 

@@ -17,6 +17,9 @@ use primary::Leading;
 use server::Server;
 use standby::Following;
 
+/// How often a primary stores its offset.
+const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+
 pub(super) struct Valkey {
     server: Server,
     role: Role,

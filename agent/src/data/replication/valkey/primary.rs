@@ -7,19 +7,20 @@ use pontoon_model::{CollectMap, MemberState, Protection, Stage};
 use tokio::time::{Instant, sleep};
 
 use super::server::{Info, Origin};
-use super::{QUICK, Role, Step, down};
+use super::{PROGRESS_EVERY, QUICK, Role, Step, down};
 use crate::data::replication::admission::Admission;
 
 const HEARTBEAT: Duration = Duration::from_millis(150);
 /// How old the oldest write may be that no voter has. With one more step, that is the second that a failover may lose.
 const MOST_LAG: Duration = Duration::from_millis(700);
-/// For the standby to confirm the last write before a switchover.
+/// For the standby to confirm the last write before a switchover. If it lacks one, the primary is elected again.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) struct Leading {
     admission: Admission,
     lag: Lag,
     is_paused: bool,
+    progress_due: Instant,
     /// The revision and the password with which the standbys were let in.
     let_in: Option<(u32, String)>,
     /// The last one for which it was checked whether it may write alone, and the answer.
@@ -81,8 +82,14 @@ impl Step<'_> {
     async fn begin_leading(&mut self) -> io::Result<(Role, Duration)> {
         self.server.resume_writes().await?;
         let lag = Lag { safe_until: Instant::now(), awaited: None };
-        let leading =
-            Leading { admission: Admission::default(), lag, is_paused: false, let_in: None, protection: None };
+        let leading = Leading {
+            admission: Admission::default(),
+            lag,
+            is_paused: false,
+            progress_due: Instant::now(),
+            let_in: None,
+            protection: None,
+        };
         Ok((Role::Leading(leading), Duration::ZERO))
     }
 
@@ -110,6 +117,10 @@ impl Step<'_> {
             self.server.resume_writes().await?;
         }
         leading.is_paused = must_wait;
+        if leading.progress_due <= at {
+            self.server.note_progress(own).await?;
+            leading.progress_due = at + PROGRESS_EVERY;
+        }
         if is_alone {
             leading.admission.open_alone();
             leading.admission.wait_again();
@@ -151,7 +162,7 @@ impl Step<'_> {
             }
             sleep(QUICK).await;
         }
-        Ok(down("it has handed over"))
+        Ok((Role::Stopped(MemberState::handed_over()), Duration::ZERO))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use pontoon_model::{Digest, MemberId, MemberOrders, ReplicationRow, ServoId};
+use pontoon_model::{Digest, MemberId, MemberOrders, ReplicationRow, ServoId, WalPosition};
 
 use crate::data::replication::dialog::Dialog;
 use crate::data::replication::shell::{ANSWER_TIMEOUT, Shell, number, unexpected};
@@ -90,6 +90,8 @@ impl Server {
 
     /// The primary tells its standbys apart by the address that they announce, which it reads when they connect.
     pub(super) async fn follow(&mut self, orders: &MemberOrders) -> io::Result<()> {
+        let info = self.info().await?;
+        self.shell.call(&["note_followed", &orders.term.timeline.to_string(), info.replication_id()]).await?;
         let (id, standing) = (orders.member.0, if orders.votes { "voter" } else { "joining" });
         let (host, port) = (ReplicationRow::MEMBERS_NAME, ReplicationRow::port_of(orders.term.primary));
         self.command(&format!(
@@ -104,6 +106,24 @@ impl Server {
         let answer = self.shell.call(&["origin"]).await?;
         let Some((timeline, is_primary)) = answer.split_once(' ') else { return Ok(None) };
         Ok(Some(Origin { timeline: number(timeline)?, is_primary: is_primary == "1" }))
+    }
+
+    /// The timeline whose primary it has been synchronized with, if that is the last one that it was told to follow.
+    pub(super) async fn synchronized_timeline(&mut self, info: &Info) -> io::Result<Option<u32>> {
+        let answer = self.shell.call(&["followed"]).await?;
+        let Some((timeline, id_before)) = answer.split_once(' ') else { return Ok(None) };
+        // It takes the id of its primary. A restart gives it a new one too, but no offset.
+        let is_synchronized = info.replication_id() != id_before && info.offset()? > WalPosition::RESTARTED_PRIMARY;
+        is_synchronized.then(|| number(timeline)).transpose()
+    }
+
+    /// As in [`pontoon_model::MemberDisk`].
+    pub(super) async fn progress(&mut self) -> io::Result<Option<u64>> {
+        Ok(self.shell.call(&["progress"]).await?.parse().ok())
+    }
+
+    pub(super) async fn note_progress(&mut self, offset: u64) -> io::Result<()> {
+        self.shell.call(&["note_progress", &offset.to_string()]).await.map(drop)
     }
 
     pub(super) async fn note_origin(&mut self, Origin { timeline, is_primary }: Origin) -> io::Result<()> {
@@ -127,6 +147,15 @@ impl Info {
 
     pub(super) fn is_primary(&self) -> bool {
         self.field("role") == Some("master")
+    }
+
+    /// After a whole copy, its files are the former ones until it has rewritten them.
+    pub(super) fn is_saving(&self) -> bool {
+        self.is_on("aof_rewrite_in_progress") || self.is_on("aof_rewrite_scheduled")
+    }
+
+    fn replication_id(&self) -> &str {
+        self.field("master_replid").unwrap_or_default()
     }
 
     pub(super) fn offset(&self) -> io::Result<u64> {

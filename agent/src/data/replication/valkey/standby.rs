@@ -5,12 +5,15 @@ use std::io;
 use std::time::Duration;
 
 use pontoon_model::{MemberState, WalPosition};
+use tokio::time::Instant;
 
-use super::server::Origin;
-use super::{QUICK, Role, STEADY, Step, down};
+use super::server::{Info, Origin};
+use super::{PROGRESS_EVERY, QUICK, Role, STEADY, Step, down};
 
 /// The primary sends a heartbeat several times a second. Valkey counts in whole seconds.
 const SILENT_SECS: u64 = 2;
+/// How old an offset is when a standby stores it. By then the primary has stored a later one, also on a busy disk.
+const PROGRESS_DELAY: Duration = PROGRESS_EVERY.saturating_mul(3);
 
 #[derive(Default)]
 pub(super) struct Following {
@@ -18,6 +21,8 @@ pub(super) struct Following {
     connected_as: Option<(bool, String)>,
     /// Whether its files are a copy of this primary.
     has_copy: bool,
+    /// The offset that it stores next, and when it had that.
+    progress: Option<(Instant, u64)>,
 }
 
 impl Step<'_> {
@@ -28,19 +33,37 @@ impl Step<'_> {
         }
         self.server.detach().await?;
         self.server.let_in(&BTreeSet::new(), self.orders).await?;
-        if self.orders.standalone {
+        let info = self.server.info().await?;
+        // A single server starts as a primary, so after a restart its offset means nothing.
+        let process = info.field("run_id").unwrap_or_default();
+        if self.orders.standalone && self.server.shell.call(&["has_led", process]).await? != "t" {
             return Ok(down("it is being restarted as a standby"));
         }
-        let Some(origin) = self.server.origin().await? else {
+        let stored = self.server.origin().await?;
+        let is_saving_copy = info.is_saving() && !stored.is_some_and(|origin| origin.is_primary);
+        if is_saving_copy && info.field("aof_last_bgrewrite_status") == Some("ok") {
+            return Ok(self.starting());
+        }
+        let Some(origin) = self.newest_origin(stored, &info).await? else {
             if self.orders.votes {
                 return Ok((Role::Stopped(MemberState::Broken { why: "its data is gone".into() }), Duration::ZERO));
             }
             self.outputs.report(MemberState::Copying);
             return Ok((Role::Following(Following::default()), STEADY));
         };
-        let position = position(origin, self.server.info().await?.offset()?);
-        self.outputs.report(MemberState::Detached { position, newest_timeline: origin.timeline });
+        let state =
+            MemberState::Detached { position: position(origin, info.offset()?), newest_timeline: origin.timeline };
+        self.outputs.report_with_progress(state, self.server.progress().await?);
         Ok((Role::Detached, Duration::ZERO))
+    }
+
+    /// It confirms writes as soon as it is synchronized, which may be before [`Self::follow`] has noticed.
+    async fn newest_origin(&mut self, stored: Option<Origin>, info: &Info) -> io::Result<Option<Origin>> {
+        let is_newer = |timeline: &u32| !info.is_saving() && stored.is_none_or(|origin| origin.timeline < *timeline);
+        let Some(timeline) = self.server.synchronized_timeline(info).await?.filter(is_newer) else { return Ok(stored) };
+        let origin = Origin { timeline, is_primary: false };
+        self.server.note_origin(origin).await?;
+        Ok(Some(origin))
     }
 
     pub(super) async fn follow(&mut self, mut following: Following) -> io::Result<(Role, Duration)> {
@@ -59,10 +82,8 @@ impl Step<'_> {
         }
         let is_copying = info.is_on("master_sync_in_progress") || info.is_on("loading");
         following.has_copy &= !is_copying;
-        // After a whole copy, its files are the former ones until it has rewritten them.
-        let is_saving = info.is_on("aof_rewrite_in_progress") || info.is_on("aof_rewrite_scheduled");
         let silence = info.field("master_last_io_seconds_ago").and_then(|seconds| seconds.parse::<u64>().ok());
-        let state = if is_copying || (is_saving && !following.has_copy) {
+        let state = if is_copying || (info.is_saving() && !following.has_copy) {
             MemberState::Copying
         } else if info.field("master_link_status") == Some("up") && silence.is_some_and(|secs| secs < SILENT_SECS) {
             MemberState::Streaming
@@ -73,6 +94,12 @@ impl Step<'_> {
             self.server.note_origin(Origin { timeline: self.orders.term.timeline, is_primary: false }).await?;
             self.server.shell.call(&["copy_settings"]).await?;
         }
+        if state == MemberState::Streaming {
+            if let Some((_, offset)) = following.progress.take_if(|(at, _)| at.elapsed() > PROGRESS_DELAY) {
+                self.server.note_progress(offset).await?;
+            }
+            following.progress.get_or_insert((Instant::now(), info.offset()?));
+        }
         self.outputs.report(state);
         Ok((Role::Following(following), STEADY))
     }
@@ -81,8 +108,8 @@ impl Step<'_> {
 /// A restart forgets the offset, and may lose the last second. So such a server comes after one that has kept running,
 /// and a former primary before its standby.
 fn position(origin: Origin, offset: u64) -> WalPosition {
-    const RESTARTED_PRIMARY: u64 = 2;
-    WalPosition { timeline: origin.timeline, lsn: offset.max(if origin.is_primary { RESTARTED_PRIMARY } else { 0 }) }
+    let least = if origin.is_primary { WalPosition::RESTARTED_PRIMARY } else { 0 };
+    WalPosition { timeline: origin.timeline, lsn: offset.max(least) }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use super::Members;
 use crate::apps::plan::rollout;
 use crate::data::commands::{ForcePrimary, ReportMembers, SetReplicated};
 use crate::data::{postgres_replication, volumes};
+use crate::level;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::placement::{self, RunsOn, Want};
 use crate::planner::op::ReplicationChange;
@@ -264,6 +265,20 @@ impl State {
     /// A backup target would have told that controller to wait.
     pub(crate) fn may_have_missed_an_election(&self, app: &AppName) -> bool {
         self.backups().is_none() && self.replicated(app).is_some_and(|row| row.term.protection == Protection::Unknown)
+    }
+
+    /// For a new start of the host's agent: until it reports again, its members may have returned with an older disk.
+    pub(crate) fn doubt_disks_on(&mut self, host: &HostName) {
+        if self.feature_level() < level::MEMBER_DISKS {
+            return;
+        }
+        let is_affected = |row: &&Arc<ReplicationRow>| row.members.values().any(|member| member.host == *host);
+        for row in Vec::from_iter(self.replications().filter(is_affected).cloned()) {
+            let mut row = ReplicationRow::clone(&row);
+            let own = row.members.values_mut().filter(|member| member.host == *host);
+            own.filter_map(|member| member.report.as_mut()).for_each(|report| report.disk.is_unchecked = true);
+            self.put_replication(row);
+        }
     }
 
     /// For a primary that has gone back in time: an election with all members finds the newest.

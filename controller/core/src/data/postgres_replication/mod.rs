@@ -2,6 +2,7 @@
 //! decisions are in `plan/replication`.
 
 mod apply;
+mod ballot;
 pub(crate) mod plan;
 
 use std::cmp::Reverse;
@@ -18,6 +19,9 @@ use super::{recovery, volumes};
 use crate::outcome::Rejected;
 use crate::placement;
 use crate::state::State;
+
+/// The restarts after which a server that has not come up counts as down.
+const CRASH_LOOP: u32 = 3;
 
 /// A replicated service in a state.
 #[derive(Clone, Copy)]
@@ -110,6 +114,14 @@ impl<'a> Members<'a> {
         member.report.as_ref().is_some_and(|report| matches!(report.state, MemberState::Broken { .. }))
     }
 
+    /// Whether it has reported that, or its server keeps exiting before its agent can find out.
+    pub(crate) fn is_down(self, member: &Member) -> bool {
+        match member.report.as_ref().map(|report| &report.state) {
+            None | Some(MemberState::Starting) => self.servo(member).is_some_and(|servo| servo.restarts >= CRASH_LOOP),
+            Some(state) => state.trouble().is_some(),
+        }
+    }
+
     /// Whether it would report its position if an election began now.
     pub fn can_report(self, member: &Member) -> bool {
         let is_unable = |state: &MemberState| {
@@ -186,6 +198,7 @@ impl<'a> Members<'a> {
         if self.electors().filter(|(_, member)| self.can_report(member)).count() >= self.quorum()
             && (left.clone().count() >= 2 || self.row.may_commit_alone())
             && !matches!(self.row.term.stage, Stage::Single | Stage::Securing)
+            && self.waits_for().is_empty()
         {
             return Err(Rejected::conflict(format!(
                 "{app} has enough members to recover by itself; see `pontoon db show {app}`"

@@ -17,11 +17,12 @@ impl Cluster {
             for member in row.members.values() {
                 let Some(servo) = self.running_servo(member) else { continue };
                 let state = self.member_state(&row, member);
-                if row.state_of(member) == Some(&state) {
+                let (unreachable, notes, disk) = Default::default();
+                let report = MemberReport { epoch: row.term.epoch, state, unreachable, notes, disk };
+                if member.report.as_ref() == Some(&report) {
                     continue;
                 }
-                let (unreachable, notes) = Default::default();
-                let reports = [(servo, MemberReport { epoch: row.term.epoch, state, unreachable, notes })].into();
+                let reports = [(servo, report)].into();
                 let incarnation = self.agents[&member.host].incarnation;
                 self.apply_routine(ReportMembers { host: member.host.clone(), incarnation, reports });
             }

@@ -42,10 +42,16 @@ fn not_serving(members: Members<'_>) -> Option<Problem> {
     (!members.is_serving() && !members.is_adopting()).then(|| {
         let problem = Problem::of_app(Critical, Kind::ServiceNotReady, app, format!("no primary is serving: {}", unwell(members).join(", ")));
         let is_isolated = members.row.primary().and_then(|primary| members.state_of(primary)) == Some(&pontoon_model::MemberState::Isolated);
+        let awaited = Vec::from_iter(members.waits_for().into_iter().map(|member| member.host.as_str()));
         problem.next_step(match members.survivor() {
             _ if is_isolated && members.row.layout == Layout::StrictTwo => {
                 format!("in strict mode, commits wait for the standby; `pontoon db replicas {app} 2` lets them go on with one copy")
             }
+            Ok(_) if !awaited.is_empty() => format!(
+                "it waits for the member on {}, which may have newer data. If that does not return, `pontoon db failover \
+                 {app} --force` goes on without it",
+                awaited.join(" and ")
+            ),
             Ok(_) => format!(
                 "it waits for another member, so as to lose no commit. If none returns, `pontoon db failover {app} --force` goes on without them"
             ),

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use pontoon_model::{HostState, Member, MemberId, MemberState, Stage, Standing};
+use pontoon_model::{HostState, Member, MemberState, Stage, Standing};
 
 use super::{Draft, ReplicationChange as Change, has_passed, protection, servos};
 use crate::data::postgres_replication::Members;
+use crate::data::postgres_replication::ballot::Vote;
 
 /// How long an election waits for standbys beyond its quorum. Their reports make up for a member whose disk was put back to an
 /// earlier state, if no serial shows that.
@@ -48,6 +49,10 @@ fn why_depose(draft: &mut Draft<'_>, members: Members<'_>) -> Option<String> {
         let failed = || format!("the primary on {host} went down: {}", trouble.unwrap_or("its servo ended"));
         return Some(row.why.clone().filter(|_| row.term.stage == Stage::HandingOver).unwrap_or_else(failed));
     }
+    let is_unproven = members.has_unchecked_disk(primary) && row.state_of(primary) == Some(&MemberState::Isolated);
+    if is_unproven && protection::is_without_standby(draft, members) {
+        return Some(format!("the primary on {host} has restarted while its standby is away"));
+    }
     // It may be serving, out of our sight. Only an election that can end is worth stopping that.
     let able = members.electors().filter(|(id, member)| *id != row.term.primary && members.can_report(member));
     if able.clone().count() < members.quorum() {
@@ -64,8 +69,7 @@ fn why_depose(draft: &mut Draft<'_>, members: Members<'_>) -> Option<String> {
 }
 
 fn elect(draft: &mut Draft<'_>, members: Members<'_>) -> Option<Change> {
-    let reported = members.electors().filter_map(|(id, member)| Some((id, member, members.position(member)?)));
-    if reported.clone().count() < members.quorum() {
+    if !members.has_quorum() || !members.missing_votes().is_empty() {
         return None;
     }
     let is_awaited = |(id, member): (_, _)| {
@@ -74,18 +78,22 @@ fn elect(draft: &mut Draft<'_>, members: Members<'_>) -> Option<Change> {
     if members.electors().any(is_awaited) && !has_passed(draft, members.row.since, STRAGGLERS) {
         return None;
     }
-    // The former primary may have WAL that was never acknowledged. That must not undo a switchover.
-    let is_eligible = |(id, member, _): &(MemberId, &Member, _)| {
-        let is_leaving = servos::must_hand_over(members, member) || !servos::is_current(members, member);
-        *id != members.row.term.primary || !is_leaving || reported.clone().count() == members.quorum()
-    };
-    let (member, _, fork) = reported.clone().filter(is_eligible).max_by_key(|(id, member, position)| {
-        let stays = member.standing == Standing::Voter && !servos::must_hand_over(members, member);
-        (*position, stays, servos::is_current(members, member), *id != members.row.term.primary)
-    })?;
+    let Vote { id: member, position: fork, .. } = members.newest_disk().or_else(|| furthest(members))?;
     let heard_of = members.all().filter_map(|(_, member)| match members.row.state_of(member)? {
         MemberState::Detached { newest_timeline, .. } => Some(*newest_timeline),
         _ => None,
     });
     Some(Change::Elect { member, fork, timeline: heard_of.fold(members.row.term.timeline, u32::max) + 1 })
+}
+
+/// A primary that is leaving wins only if that keeps a write. The switchover is then given up, and tried again later.
+fn furthest(members: Members<'_>) -> Option<Vote<'_>> {
+    let former = members.row.term.primary;
+    let is_leaving = |member| servos::must_hand_over(members, member) || !servos::is_current(members, member);
+    let eligible =
+        members.votes().filter(|vote| vote.id != former || !is_leaving(vote.member) || members.is_indispensable(*vote));
+    eligible.max_by_key(|Vote { id, member, position }| {
+        let stays = member.standing == Standing::Voter && !servos::must_hand_over(members, member);
+        (*position, stays, servos::is_current(members, member), *id != former)
+    })
 }

@@ -35,8 +35,7 @@ pub(super) fn next(draft: &mut Draft<'_>, members: Members<'_>) -> Option<Change
 }
 
 fn is_away(members: Members<'_>, member: &Member) -> bool {
-    let is_down = member.report.as_ref().is_some_and(|report| report.state.trouble().is_some());
-    is_down
+    members.is_down(member)
         || members.host_is(member, HostState::Lost)
         || members.servo(member).is_none_or(|servo| servo.could_not_start())
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use pontoon_model::{Layout, MemberState, Protection};
+use pontoon_model::{Layout, MemberState, Protection, Stage};
 
 use super::{Draft, ReplicationChange as Change, has_passed};
 use crate::data::postgres_replication::Members;
@@ -24,12 +24,13 @@ pub(super) fn next(draft: &mut Draft<'_>, members: Members<'_>) -> Option<Change
             (has_standby || row.layout == Layout::StrictTwo).then_some(Change::Resume)
         }
         _ if !members.is_protected() && members.confirmed() == Some(row.term.revision) => Some(Change::Protect),
+        _ if row.term.stage == Stage::Protected && members.has_unchecked_disk(row.primary()?) => None,
         _ => (row.may_commit_alone() && is_without_standby(draft, members)).then_some(Change::Suspend),
     }
 }
 
 /// Only if the primary runs: the standby must stay eligible for as long as it may be needed.
-fn is_without_standby(draft: &mut Draft<'_>, members: Members<'_>) -> bool {
+pub(super) fn is_without_standby(draft: &mut Draft<'_>, members: Members<'_>) -> bool {
     let primary = members.row.primary().and_then(|primary| members.state_of(primary));
     let is_missing = |(_, member)| {
         !members.state_of(member).is_some_and(MemberState::is_replicating)

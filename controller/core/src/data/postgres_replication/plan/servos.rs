@@ -112,7 +112,10 @@ fn stop_one(draft: &mut Draft<'_>, members: Members<'_>) -> bool {
     let row = members.row;
     let must_stop = |(id, member): &(MemberId, &Member)| {
         let is_primary = *id == row.term.primary && row.primary().is_some();
-        let is_down = member.report.as_ref().is_some_and(|report| report.state.trouble().is_some());
+        if members.must_keep_running(member) {
+            return false;
+        }
+        let is_down = members.is_down(member);
         let others = || members.all().filter(|(other, _)| other != id);
         let is_outdated = !is_current(members, member) && members.host_is(member, HostState::Up);
         if is_primary {
