@@ -48,8 +48,8 @@ fn not_serving(members: Members<'_>) -> Option<Problem> {
                 format!("in strict mode, commits wait for the standby; `pontoon db replicas {app} 2` lets them go on with one copy")
             }
             Ok(_) if !awaited.is_empty() => format!(
-                "it waits for the member on {}, which may have newer data. If that does not return, `pontoon db failover \
-                 {app} --force` goes on without it",
+                "it waits for the member on {}, which may have newer data. If that does not return, \
+                 `pontoon db failover {app} --force` goes on without it",
                 awaited.join(" and ")
             ),
             Ok(_) => format!(
