@@ -112,6 +112,43 @@ fn temporary_keys_and_a_bucket_with_versioning(cluster: &Cluster, store: &S3, pa
 }
 
 #[test]
+fn a_new_target_has_everything_at_once_and_a_check_finds_all_that_it_loses() -> Result<()> {
+    let (cluster, target) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
+    let url = target.path().to_str().context("path")?;
+    cluster.run(&["deploy", app::example(APP).to_str().context("path")?])?.ok()?;
+    cluster.run(&["backup", "set", url])?.ok()?;
+    let states = || {
+        let shown = cluster.json(&["backup", "show"])?;
+        let parts = shown["rescue"].as_array().context("no answer about a rescue")?.iter();
+        anyhow::Ok(Vec::from_iter(parts.map(|part| format!("{} {}", part["kind"], part["state"]).replace('"', ""))))
+    };
+    ensure!(states()? == ["state stored", "kit missing", "build stored"], "{:?}", states()?);
+    cluster.until_problem("no rescue is possible without the recovery kit")?;
+
+    let older = cluster.json(&["backup", "show"])?["last"]["name"].as_str().context("a backup")?.to_owned();
+    cluster.json(&["backup", "create"])?;
+    cluster.run(&["backup", "check"])?.ok()?;
+    fs::remove_file(target.path().join(&older))?;
+    let found = cluster.run(&["backup", "check"])?.failed(1)?;
+    ensure!(found.contains(&format!("has lost {older}")), "{found}");
+
+    // Each round of the latest state stores missing builds again, and may come before the check.
+    let cluster_name = older.rsplit_once('-').context("a name")?.0;
+    let bundles = target.path().join(format!("{cluster_name}-latest/bundles"));
+    until("a check to miss the build", 2 * PATIENCE, || {
+        fs::remove_dir_all(&bundles)?;
+        let found = cluster.run(&["backup", "check"])?.failed(1)?;
+        ensure!(found.contains("has lost the build of"), "{found}");
+        Ok(())
+    })?;
+    until("the build to be stored again", 2 * PATIENCE, || {
+        ensure!(states()?.contains(&"build stored".to_owned()) && bundles.exists(), "{:?}", states()?);
+        Ok(())
+    })?;
+    cluster.run(&["backup", "check"])?.ok().map(drop)
+}
+
+#[test]
 fn an_idle_cluster_reads_its_bucket_less_than_2000_times_a_day() -> Result<()> {
     /// One every 30 s, and one for each check of the target.
     const MARKERS_A_DAY: usize = 2880 + 288;

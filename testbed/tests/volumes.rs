@@ -246,11 +246,11 @@ fn files_go_in_and_out_of_volumes_and_snapshots() -> Result<()> {
     }
     let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
     let source = diary(folder.path())?;
+    let target = tempfile::tempdir()?;
+    cluster.run(&["backups", "set", &target.path().to_string_lossy()])?.ok()?;
     cluster.run(&["deploy", &source])?.ok()?;
     let run = |args: &[&str]| cluster.run(&[args, &["--app", "diary"]].concat());
     let local = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
-    let target = tempfile::tempdir()?;
-    cluster.run(&["backups", "set", &target.path().to_string_lossy()])?.ok()?;
 
     let old = app::write(folder.path(), "old", &[("diary", "/imported\n"), ("a b", "text")])?;
     std::os::unix::fs::symlink("/etc", old.join("link"))?;

@@ -146,6 +146,9 @@ pub const WALLS: u32 = 6;
 /// From this level on a new backup target gets volumes every hour, can be an SFTP server, and has a recovery kit (decision 0053).
 pub const RESCUE: u32 = 6;
 
+/// From this level on the state knows what the backup target holds, and which copies it can no longer read (decision 0075).
+pub const STORED_STATE: u32 = 8;
+
 /// From this level on, what is deleted stays in the trash for 48 hours, and a release command has a restore point (decision 0054).
 pub const TRASH: u32 = 6;
 

@@ -2,6 +2,7 @@
 
 mod data_rollback;
 mod replaced;
+mod target;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -94,13 +95,17 @@ fn step(world: &mut World, step: TaskStep) {
 }
 
 fn finish_base(world: &mut World) {
+    finish_base_in(world, Place::Host(name("c")));
+}
+
+fn finish_base_in(world: &mut World, place: Place) {
     let (at, open) = (world.input().now, open(world));
     let base = BaseBackup {
         finished_at: at,
         wal: Some(WalStart { history: open.id, chunk: open.next_chunk }),
         reason: BaseReason::Regular,
     };
-    let location = Location::on(&name("c"), format!("db/_snapshot.{}", world.state.index()));
+    let location = Location { place, path: format!("db/_snapshot.{}", world.state.index()) };
     let (digest, volumes, dump_of) = (Digest::of(b""), ["data".into()].into(), Some("postgres".into()));
     let snapshot =
         VolumeSnapshot { dump_of, base: Some(base), ..VolumeSnapshot::new(at, location, 1, digest, volumes) };

@@ -9,10 +9,10 @@ use crate::common::{World, refused};
 
 pub const URL: &str = "s3://backups/home";
 
-pub fn set_target(world: &mut World) {
+pub fn target() -> BackupTarget {
     let (url, passphrase) = (URL.to_owned(), "secret".into());
     let (endpoint, region, access_key, secret_key) = (None, None, None, None);
-    let target = BackupTarget {
+    BackupTarget {
         url,
         endpoint,
         region,
@@ -22,8 +22,11 @@ pub fn set_target(world: &mut World) {
         every_s: 86_400,
         bundles: false,
         host_key: None,
-    };
-    world.apply(SetBackups { target: Some(target) }).unwrap();
+    }
+}
+
+pub fn set_target(world: &mut World) {
+    world.apply(SetBackups { target: Some(target()) }).unwrap();
 }
 
 fn of_file(state: &State, path: &str) -> Disposal {

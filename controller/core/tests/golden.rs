@@ -492,6 +492,8 @@ pub(crate) fn commands() -> Vec<Command> {
         .into(),
         KeepOlderVolumes { app: name("db") }.into(),
         NoteLosses { losses: [(name("db"), [(2, Some(Loss::Files))].into())].into() }.into(),
+        NoteStoredState { since: Timestamp(4), stored: Some(stored_state()) }.into(),
+        NoteKeptBackups { url: "s3://b".into(), added: ["new".into()].into(), removed: ["old".into()].into() }.into(),
         ProtectApp { app: name("db"), is_protected: true }.into(),
         DismissFinding { app: name("web"), id: "page_fails".into(), is_dismissed: true }.into(),
         Undelete::new(DeletionId(1)).into(),
@@ -1072,7 +1074,14 @@ fn chunk() -> ChunkHeader {
 fn archived_copies(at: Timestamp) -> Copies {
     let base =
         BaseBackup { finished_at: at, wal: Some(WalStart { history: 3, chunk: 1 }), reason: BaseReason::NewHistory };
-    let series = vec![ChunkSeries { id: 4, place: Place::Host(name("a")), start: 1, end: 9, writer: String::new() }];
+    let series = vec![ChunkSeries {
+        id: 4,
+        place: Place::Host(name("a")),
+        start: 1,
+        end: 9,
+        writer: String::new(),
+        follows: Timestamp(0),
+    }];
     let history = WalHistory {
         id: 3,
         began_at: at,
@@ -1102,6 +1111,13 @@ fn target_findings() -> TargetFindings {
         unshared: [(name("b"), "why".into())].into(),
         other_writers: ["restored-5".into()].into(),
         missing_backup: Some("a.backup".into()),
+    }
+}
+
+fn stored_state() -> StoredState {
+    StoredState {
+        builds: [(name("db"), None), (name("web"), Some(blob().digest))].into(),
+        data: [(name("db"), StoredData { taken_at: Timestamp(4), until: Timestamp(5) })].into(),
     }
 }
 
@@ -1668,6 +1684,11 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "BackupsRow.latest_error", &BackupsRow { latest_error: Some("why".into()), ..backups.clone() });
     let check = TargetCheck { asked: Some(Timestamp(4)), files_at: Some(Timestamp(5)), findings: target_findings() };
     row(&mut text, "BackupsRow.check", &BackupsRow { check, ..backups.clone() });
+    let (stored, kept) = (Some(stored_state()), ["home.backup".into()].into());
+    row(&mut text, "BackupsRow of level 8", &BackupsRow { stored, kept, ..backups.clone() });
+    let mut copies = archived_copies(Timestamp(5));
+    copies.archive.histories[0].series[0].follows = Timestamp(4);
+    row(&mut text, "CopiesRow.follows", &CopiesRow { app: name("db"), copies });
     let target = BackupTarget { host_key: Some("ssh-ed25519 A".into()), ..backup_target() };
     row(
         &mut text,

@@ -1,5 +1,7 @@
 //! The verbs of `pontoon backup` for scheduled backups of the cluster.
 
+mod rescue;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -7,9 +9,8 @@ use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::call;
 use pontoon_api::data::backups::{Access, Backups, SetBackups, TakeOver};
-use pontoon_api::data::volumes::AppData;
 use pontoon_kit::file;
-use pontoon_model::{AppName, MemoryBytes, Place, StoredBackup};
+use pontoon_model::{MemoryBytes, StoredBackup};
 use tokio::time::{Instant, sleep};
 
 use crate::args::{Format, parse_duration};
@@ -23,7 +24,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Turn scheduled backups on, write the recovery kit, and print the passphrase that decrypts them
+    /// Turn scheduled backups on, copy all data to the target, write the recovery kit, and print the passphrase
     Set(Box<SetArgs>),
     /// Print the recovery kit, with which `pontoon rescue` rebuilds the cluster on empty machines
     Kit {
@@ -31,14 +32,14 @@ pub enum Verb {
         #[arg(long)]
         saved: bool,
     },
-    /// Show the settings and the result of the last backup
+    /// Show the settings, and what a rescue would bring back now
     Show,
     /// List the stored backups
     List,
     /// Make a backup now
     #[command(alias = "now")]
     Create(NowArgs),
-    /// Check now that all controllers see the target, and that no backup, snapshot or WAL is missing there
+    /// Check now that all controllers see the target, and that no backup, build, snapshot or WAL is missing there
     Check(NowArgs),
     /// Declare that the cluster that this one was restored from is gone, so that its old snapshots may be deleted
     TakeOver {
@@ -50,7 +51,7 @@ pub enum Verb {
     },
     /// Turn scheduled backups off; existing backups are kept
     Off {
-        /// Proceed even if the target holds volume snapshots, which can then no longer be restored
+        /// Proceed even if the target holds snapshots or WAL, which can then no longer be restored
         #[arg(long)]
         force: bool,
     },
@@ -77,6 +78,11 @@ pub struct SetArgs {
     /// Leave the built apps out
     #[arg(long, conflicts_with = "bundles")]
     pub no_bundles: bool,
+    /// How long to wait until all data is in the target; the cluster goes on copying after that
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "30m")]
+    pub timeout: Duration,
+    #[command(flatten)]
+    pub yes: YesArg,
 }
 
 #[derive(Debug, Args)]
@@ -108,10 +114,11 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Check(args) => {
             let row = check(session, args.timeout).await?;
-            if !row.findings.is_empty() {
-                bail!("the check of {} has found problems:\n  {}", row.url, row.findings.join("\n  "));
+            let problems = Vec::from_iter(row.findings.iter().cloned().chain(rescue::gaps(&row)));
+            if !problems.is_empty() {
+                bail!("the check of {} has found problems:\n  {}", row.url, problems.join("\n  "));
             }
-            let found = "has the newest backup, and all snapshots and WAL; `pontoon backup list` shows older backups";
+            let found = "has all backups, builds, snapshots and WAL that the cluster has stored there";
             output::print(format, &row, |row| format!("{} {found}", row.url))?;
         }
         Verb::TakeOver { force, yes } => {
@@ -124,12 +131,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             })?;
         }
         Verb::Off { force } => {
-            if !force && let Some((app, _)) = snapshot_in_target(session, |_| true).await? {
-                anyhow::bail!(
-                    "the target has snapshots of {app}, and the cluster would forget their passphrase; add --force to \
-                     turn backups off anyway"
-                );
-            }
+            rescue::confirm_turning_off(session, force).await?;
             let changed = client.send(call::end_backups()).await?;
             output::print(format, &changed, |_| "scheduled backups are off; existing backups are kept".to_owned())?;
         }
@@ -139,12 +141,13 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 
 async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
     let (client, format) = (&session.client, session.format);
-    let SetArgs { url, access, every, bundles, no_bundles } = args;
+    let SetArgs { url, access, every, bundles, no_bundles, timeout, yes } = args;
     let bundles = (bundles || no_bundles).then_some(bundles);
     let Access { endpoint, region, access_key, secret_key, session_token, host_key } = access.access(&url)?;
     let every_s = every.as_secs();
     let settings =
         SetBackups { url, endpoint, region, access_key, secret_key, host_key, session_token, every_s, bundles };
+    rescue::confirm_change(session, &settings, &yes).await?;
     let set = client.send(call::set_backups(&settings)).await?;
     if format == Format::Table {
         // On stderr, so that stdout has only the passphrase.
@@ -173,15 +176,9 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
              lifecycle rule that expires noncurrent versions, unless it has one",
         );
     }
-    if let Some((app, url)) = snapshot_in_target(session, |url| url != settings.url.trim_end_matches('/')).await? {
-        output::note(&format!(
-            "warning: snapshots of {app} are in {url}, and can only be restored while that is the target"
-        ));
-    }
-    for finding in client.send(call::show_backups()).await?.into_iter().flat_map(|row| row.findings) {
-        output::note(&format!("warning: {finding}"));
-    }
-    Ok(output::print(format, &set, |set| set.passphrase.clone())?)
+    // Before the wait, since the target is set whatever comes of that.
+    output::print(format, &set, |set| set.passphrase.clone())?;
+    rescue::await_copies(session, timeout).await
 }
 
 /// Beside the logins, not in the current folder, from which it might be deployed or committed.
@@ -195,19 +192,6 @@ async fn write_kit(session: &Session) -> anyhow::Result<PathBuf> {
         .and_then(|()| file::replace(&path, kit.text.as_bytes(), 0o600));
     writing.with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)
-}
-
-/// An app with a snapshot in a backup target whose URL `is_wanted`, and that URL.
-async fn snapshot_in_target(
-    session: &Session,
-    is_wanted: impl Fn(&str) -> bool,
-) -> anyhow::Result<Option<(AppName, String)>> {
-    Ok(session.client.send(call::list_data()).await?.into_iter().find_map(|AppData { app, snapshots, .. }| {
-        snapshots.into_iter().find_map(|snapshot| match snapshot.location.place {
-            Place::Storage(url) if is_wanted(url.trim_end_matches('/')) => Some((app.clone(), url)),
-            _ => None,
-        })
-    }))
 }
 
 /// Asks for a backup, and waits until it is stored or has failed.
@@ -250,7 +234,7 @@ async fn check(session: &Session, timeout: Duration) -> anyhow::Result<Backups> 
 }
 
 fn none() -> String {
-    "scheduled backups are off; `pontoon backup set` turns them on".to_owned()
+    "scheduled backups are off, so nothing could be rescued; `pontoon backup set` turns them on".to_owned()
 }
 
 fn summary(row: &Backups) -> String {
@@ -270,9 +254,11 @@ fn summary(row: &Backups) -> String {
         ("latest state", row.latest_error.as_ref().map(|error| format!("cannot be stored: {error}"))),
         ("checked", row.checked_at.map(|at| format!("{} ago", age(at)))),
         ("recovery kit", row.kit_saved_at.map(|at| format!("saved {} ago", age(at)))),
+        ("a rescue", (!row.rescue.is_empty()).then(|| row.rescue_summary().to_owned())),
     ];
     let findings = row.findings.iter().map(|finding| ("problem", finding.clone()));
-    pairs(lines.into_iter().filter_map(|(name, value)| Some((name, value?))).chain(findings))
+    let settings = pairs(lines.into_iter().filter_map(|(name, value)| Some((name, value?))).chain(findings));
+    if row.rescue.is_empty() { settings } else { format!("{settings}\n\n{}", rescue::show(&row.rescue)) }
 }
 
 fn list(all: &[StoredBackup]) -> String {

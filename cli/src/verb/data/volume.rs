@@ -252,7 +252,7 @@ pub(super) fn show(data: &AppData) -> String {
             ago(Some(*at)),
             task::stored_size(snapshot),
             location.place.to_string(),
-            snapshot.describe(),
+            data.describe(snapshot),
         ]
     };
     let mut parts =

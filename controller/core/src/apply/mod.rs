@@ -141,6 +141,8 @@ impl State {
             Command::AskBackup(AskBackup {}) => self.ask_backup(),
             Command::NoteBackup(command) => self.note_backup(command),
             Command::NoteLatestBackup(command) => self.note_latest_backup(command),
+            Command::NoteStoredState(command) => self.note_stored_state(command),
+            Command::NoteKeptBackups(command) => self.note_kept_backups(command),
             Command::TakeOverBackups(_) => self.take_over_backups(),
             Command::ConfirmRecoveryKit(_) => self.confirm_recovery_kit(),
             Command::NoteFence(command) => self.note_fence(command),
@@ -408,6 +410,8 @@ fn needs_deduplication(command: &Command) -> bool {
             | Command::Announce(_)
             | Command::NoteBackup(_)
             | Command::NoteLatestBackup(_)
+            | Command::NoteStoredState(_)
+            | Command::NoteKeptBackups(_)
             | Command::NoteTargetCheck(_)
             | Command::NoteFence(_)
             | Command::RaiseSerial(_)

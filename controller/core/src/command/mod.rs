@@ -217,6 +217,8 @@ commands! {
     NoteOlderFolders,
     KeepOlderVolumes,
     NoteLosses,
+    NoteStoredState,
+    NoteKeptBackups,
     ProtectApp,
     DismissFinding,
     Undelete,

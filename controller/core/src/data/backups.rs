@@ -4,14 +4,21 @@ use std::collections::BTreeMap;
 
 use pontoon_model::{AppName, BackupProgress, BackupsRow, Loss, Place};
 
-use super::commands::{NoteBackup, NoteFence, NoteLatestBackup, NoteLosses, NoteTargetCheck, SetBackups};
+use super::commands::{
+    NoteBackup, NoteFence, NoteKeptBackups, NoteLatestBackup, NoteLosses, NoteStoredState, NoteTargetCheck, SetBackups,
+};
+use crate::level;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
 impl State {
     pub(crate) fn set_backups(&mut self, command: &SetBackups) -> Outcome {
         let Some(target) = &command.target else {
-            self.backups = None;
+            if self.backups.take().is_some() && self.feature_level() >= level::STORED_STATE {
+                self.drop_scheduled_snapshots();
+                self.lock_encrypted_copies();
+                self.change_trash(Self::lock_encrypted_copies);
+            }
             return Ok(Reply::Done);
         };
         target.secrets().try_for_each(|secret| self.check_secret(secret))?;
@@ -19,12 +26,36 @@ impl State {
         let known = self.backups.as_ref().filter(|row| row.target.url == target.url);
         let last = known.and_then(|row| row.progress.last.clone());
         let progress = BackupProgress { since: self.header.time, asked: None, last, trouble: None };
-        let is_hourly = known.map_or(self.feature_level() >= crate::level::RESCUE, |row| row.is_hourly);
+        let is_hourly = known.map_or(self.feature_level() >= level::RESCUE, |row| row.is_hourly);
         let kit_saved_at = known.filter(|row| row.target.has_kit_of(target)).and_then(|row| row.kit_saved_at);
         let is_fenced = known.is_some_and(|row| row.is_fenced);
-        self.backups =
-            Some(BackupsRow { is_hourly, kit_saved_at, is_fenced, ..BackupsRow::new(target.clone(), progress) }.into());
+        let kept = known.map(|row| row.kept.clone()).unwrap_or_default();
+        if known.is_none() && self.feature_level() >= level::STORED_STATE {
+            self.drop_scheduled_snapshots();
+        }
+        let row = BackupsRow { is_hourly, kit_saved_at, is_fenced, kept, ..BackupsRow::new(target.clone(), progress) };
+        self.backups = Some(row.into());
         Ok(Reply::Done)
+    }
+
+    /// They are on their way to the former place, and would fail or hold up the copies to the new one.
+    fn drop_scheduled_snapshots(&mut self) {
+        for app in Vec::from_iter(self.copies().map(|row| row.app.clone())) {
+            // Refused for a task that somebody has asked for, which goes on.
+            let _ = self.make_idle(&app);
+        }
+    }
+
+    /// The next target gets a new passphrase, also at the same URL. Repositories have passwords of their own.
+    fn lock_encrypted_copies(&mut self) {
+        for app in Vec::from_iter(self.copies().map(|row| row.app.clone())) {
+            self.change_copies(&app, |copies| {
+                let dumps = copies.snapshots.iter_mut().filter(|snapshot| snapshot.added.is_none());
+                dumps.for_each(|snapshot| snapshot.location.place.lock());
+                let series = copies.archive.histories.iter_mut().flat_map(|history| &mut history.series);
+                series.for_each(|series| series.place.lock());
+            });
+        }
     }
 
     pub(crate) fn ask_backup(&mut self) -> Outcome {
@@ -96,7 +127,7 @@ impl State {
         if row.target.url != *url {
             return Err(Rejected::conflict("the backup target has changed during its check"));
         }
-        if row.progress.last.as_ref().is_some_and(|last| findings.missing_backup.as_ref() == Some(&last.name)) {
+        if row.progress.last.as_ref().is_some_and(|last| findings.lacks(&last.name)) {
             row.progress.asked = Some(self.header.time);
         }
         row.check.files_at = files_at.or(row.check.files_at);
@@ -126,6 +157,22 @@ impl State {
         self.backups = Some(BackupsRow { latest_error: command.error.clone(), ..row }.into());
         Ok(Reply::Done)
     }
+
+    pub(crate) fn note_stored_state(&mut self, NoteStoredState { since, stored }: &NoteStoredState) -> Outcome {
+        let row = self.backups.as_deref().filter(|row| row.progress.since == *since).cloned().ok_or_else(changed)?;
+        self.backups = Some(BackupsRow { stored: stored.clone(), ..row }.into());
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn note_kept_backups(&mut self, NoteKeptBackups { url, added, removed }: &NoteKeptBackups) -> Outcome {
+        let row = self.backups.as_deref().filter(|row| row.target.url == *url).cloned().ok_or_else(changed)?;
+        self.backups = Some(BackupsRow { kept: &(&row.kept | added) - removed, ..row }.into());
+        Ok(Reply::Done)
+    }
+}
+
+fn changed() -> Rejected {
+    Rejected::conflict("the backup target has changed meanwhile")
 }
 
 fn no_target() -> Rejected {

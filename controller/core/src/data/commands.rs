@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::{
     AppName, ArchivePosition, BackupTarget, ChunkHeader, HostName, Incarnation, LastCopy, Layout, Link, Location, Loss,
-    MemberId, MemberReport, Place, Repository, Secret, ServoId, StoredBackup, TargetFindings, Timestamp, Trouble,
-    VolumeAction, VolumeSnapshot, wire,
+    MemberId, MemberReport, Place, Repository, Secret, ServoId, StoredBackup, StoredState, TargetFindings, Timestamp,
+    Trouble, VolumeAction, VolumeSnapshot, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -289,6 +289,25 @@ pub struct NoteBackup {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteLatestBackup {
     pub error: Option<String>,
+}
+
+/// Records what the latest state in the backup target lists. Refused if the target was set again meanwhile.
+#[wire(kind = 126, level = 8)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteStoredState {
+    /// The [`pontoon_model::BackupProgress::since`] of the target.
+    pub since: Timestamp,
+    /// `None`: it has disappeared.
+    pub stored: Option<StoredState>,
+}
+
+/// Records which scheduled backups the target should have, by their names. Refused unless it still has this URL.
+#[wire(kind = 127, level = 8)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteKeptBackups {
+    pub url: String,
+    pub added: BTreeSet<String>,
+    pub removed: BTreeSet<String>,
 }
 
 /// Records that all other clusters that wrote to the backup target are gone, so that what this one has inherited may be deleted.

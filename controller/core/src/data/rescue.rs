@@ -5,7 +5,6 @@ use pontoon_model::{
 };
 
 use super::commands::StartVolumeTask;
-use super::volumes;
 use crate::state::State;
 
 /// A copy in the backup target.
@@ -17,12 +16,16 @@ pub(crate) struct StoredCopy<'a> {
 }
 
 pub(crate) fn newest_copy<'a>(state: &'a State, row: &VolumesRow) -> Option<StoredCopy<'a>> {
-    let copies = state.copies_of(&row.app)?;
-    let is_stored = |place: &Place| matches!(place, Place::Storage(_)) && volumes::is_apart(state, row, place);
-    let usable = copies.snapshots.iter().filter(|snapshot| snapshot.is_intact() && is_stored(&snapshot.location.place));
-    let with_wal = |snapshot: &'a VolumeSnapshot| {
-        let range = copies.restorable().find(|range| range.snapshot == snapshot.number);
-        match range.filter(|_| wal_places(copies, snapshot).all(is_stored)) {
+    copies(state, row).max_by_key(|copy| (copy.at, copy.snapshot.number))
+}
+
+/// One for each intact snapshot in the target.
+pub(crate) fn copies<'a>(state: &'a State, row: &VolumesRow) -> impl Iterator<Item = StoredCopy<'a>> + use<'a> {
+    let url = state.backups().map(|backups| &backups.target.url);
+    let is_stored = move |place: &Place| matches!(place, Place::Storage(own) if Some(own) == url);
+    let with_wal = move |copies: &Copies, snapshot: &'a VolumeSnapshot| {
+        let range = snapshot.base.and_then(|_| copies.restorable().find(|range| range.snapshot == snapshot.number));
+        match range.filter(|_| copies.wal_after(snapshot).all(|series| is_stored(&series.place))) {
             Some(range) if matches!(snapshot.loss, Some(Loss::WalAfter(_))) => {
                 StoredCopy { snapshot, until: Some(RecoveryTarget::Time(range.until)), at: range.until }
             }
@@ -30,13 +33,10 @@ pub(crate) fn newest_copy<'a>(state: &'a State, row: &VolumesRow) -> Option<Stor
             None => StoredCopy { snapshot, until: None, at: snapshot.at },
         }
     };
-    usable.map(with_wal).max_by_key(|copy| (copy.at, copy.snapshot.number))
-}
-
-fn wal_places<'a>(copies: &'a Copies, base: &VolumeSnapshot) -> impl Iterator<Item = &'a Place> {
-    let (history, first) = base.wal().map_or((None, 0), |start| (copies.archive.history(start.history), start.chunk));
-    let series = history.into_iter().flat_map(|history| &history.series);
-    series.filter(move |series| series.end > first.max(series.start)).map(|series| &series.place)
+    state.copies_of(&row.app).into_iter().flat_map(move |copies| {
+        let usable = copies.snapshots.iter().filter(move |one| one.is_intact() && is_stored(&one.location.place));
+        usable.map(move |snapshot| with_wal(copies, snapshot))
+    })
 }
 
 /// The volumes that apps wait for. Services come first, since other apps need them.

@@ -141,7 +141,8 @@ pub(super) fn what_is_left(state: &State, operation: &Operation, app: &AppName) 
 }
 
 fn base_for(state: &State, service: &AppName, at: Timestamp) -> Result<u32, Rejected> {
-    let ranges = state.copies_of(service).into_iter().flat_map(|copies| copies.restorable());
+    let copies = state.copies_to_restore(service);
+    let ranges = copies.restorable();
     let best =
         ranges.filter(|range| range.from <= at && (range.is_open || at <= range.until)).max_by_key(|range| range.from);
     best.map(|range| range.snapshot).ok_or_else(|| {

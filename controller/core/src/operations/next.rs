@@ -188,7 +188,7 @@ fn begin_task(state: &State, app: &AppName, action: VolumeAction) -> Next {
 
 /// All that the running server has committed, if its WAL is archived.
 fn archived_state(state: &State, service: &AppName) -> Option<Backup> {
-    let copies = state.copies_of(service)?;
+    let copies = state.copies_to_restore(service);
     let is_intact = |number| copies.snapshot(number).is_some_and(|snapshot| snapshot.is_intact());
     let open = copies.restorable().filter(|range| range.is_open);
     let best = open.max_by_key(|range| (is_intact(range.snapshot), range.snapshot))?;

@@ -32,11 +32,12 @@ counted!(Step: Create Update Replicate BackUp Restore Start Link AddPassword Upd
     RevokePassword Import Volumes CopyProject DeployProject LeadOutside Drill RescueData RescueApps Undelete RollBack
     PullImage DeployImage Run AddMembers);
 counted!(VolumeAction: Snapshot Destroy Move Restore Failover UseReplica Import Upgrade);
-counted!(Depth: RestoreAfterRotation RestoreAfterNamesake RestoreOfPrunedFiles RestoreWithNote RollbackAfterRotation
+counted!(Depth: DataInSecondTarget RestoreAfterRotation RestoreAfterNamesake RestoreOfPrunedFiles RestoreWithNote RollbackAfterRotation
     DataRollbackAfterMigrations RevertedImageUpdate NewLeaderInOperation FailedOperation ExpiredData UndoneRestore);
 
 /// Situations that take several steps in the right order.
 pub enum Depth {
+    DataInSecondTarget,
     RestoreAfterRotation,
     RestoreAfterNamesake,
     RestoreOfPrunedFiles,

@@ -93,6 +93,7 @@ pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts,
         problems.extend(git_sync::problems::all(state, &app.name));
         problems.extend(replication::problems::all(state, &app.name));
     }
+    problems.extend(backup::problems::of_apps(state, facts.apps, now));
     backup::problems::explain_rescue(state, &mut problems);
     problems
 }

@@ -1,6 +1,7 @@
 //! The commands that bring back the data which an operation has replaced.
 
 use pontoon_core::State;
+use pontoon_core::data::restorable;
 use pontoon_model::AppName;
 use pontoon_model::operations::{Kind, Operation, StepResult};
 
@@ -31,8 +32,7 @@ fn sentence(state: &State, kind: Kind, app: &AppName, result: StepResult) -> Opt
             format!("pontoon volume restore {number} --app {app}")
         }
         StepResult::ReplacedAt(at) => {
-            state
-                .copies_of(app)?
+            restorable::copies(state, app)
                 .restorable()
                 .find(|range| range.from <= at && (range.is_open || at <= range.until))?;
             format!("pontoon db restore {app} --at {}", jiff::Timestamp::from_millisecond(at.0.cast_signed()).ok()?)

@@ -1,6 +1,6 @@
 //! The cluster's own backups.
 
-use pontoon_model::StoredBackup;
+use pontoon_model::{Readiness, RescuePart, StoredBackup, TargetHistory};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -97,6 +97,38 @@ pub struct Backups {
     /// What the checks have found wrong, in sentences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<String>,
+    /// What a rescue would bring back now, and what not.
+    #[serde(default)]
+    pub rescue: Vec<RescuePart>,
+    /// What stops being restorable if the target is changed or turned off.
+    #[serde(default)]
+    pub only_here: Vec<TargetHistory>,
+}
+
+impl Backups {
+    /// What these settings would leave behind.
+    pub fn left_behind_by(&self, new: &SetBackups) -> &[TargetHistory] {
+        if is_same_url(&self.url, &new.url) && self.endpoint == new.endpoint { &[] } else { &self.only_here }
+    }
+
+    /// Whether a rescue would bring everything back, in a few words.
+    pub fn rescue_summary(&self) -> &'static str {
+        let has = |is_meant: fn(Readiness) -> bool| self.rescue.iter().any(|part| is_meant(part.state));
+        if has(Readiness::is_problem) {
+            "would not bring everything back"
+        } else if has(Readiness::is_under_way) {
+            "would bring back all but what is still being copied"
+        } else if has(|state| state == Readiness::Excluded) {
+            "would bring back all but what is excluded"
+        } else {
+            "would bring everything back"
+        }
+    }
+}
+
+/// Whether two URLs name the same backup target.
+pub fn is_same_url(one: &str, other: &str) -> bool {
+    one.trim_end_matches('/') == other.trim_end_matches('/')
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,5 +1,7 @@
 //! Volumes: folders of apps that outlive their servos.
 
+use std::collections::BTreeMap;
+
 use pontoon_model::{
     AppName, Architecture, EndedTask, Failover, HostName, Leftover, Location, MemoryBytes, RestorableRange, Timestamp,
     VolumeAction, VolumeSnapshot,
@@ -53,6 +55,10 @@ pub struct AppData {
     /// The times that a PostgreSQL service can be restored to, for each of its base backups.
     #[serde(default)]
     pub restorable: Vec<RestorableRange>,
+    /// Why a snapshot cannot be restored now, by its number: it is in a former backup target, or on a lost host. Its
+    /// `loss` is set, too.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub out_of_reach: BTreeMap<u32, String>,
     /// Whether the volumes are older than one of their copies, as after a return to a disk image.
     #[serde(default)]
     pub went_back: bool,
@@ -107,6 +113,14 @@ pub struct Prune {
 }
 
 impl AppData {
+    /// What a snapshot is, or why it cannot be restored.
+    pub fn describe(&self, snapshot: &VolumeSnapshot) -> String {
+        match self.out_of_reach.get(&snapshot.number) {
+            Some(why) => format!("cannot be restored: {why}"),
+            None => snapshot.describe(),
+        }
+    }
+
     /// The newest of `ranges`, preferably of a base backup that has passed its test.
     pub fn best<'a>(&self, ranges: impl Iterator<Item = &'a RestorableRange>) -> Option<&'a RestorableRange> {
         let is_verified =

@@ -498,7 +498,7 @@ generate::endpoints! {
         /// The whole state at one index, as an unencrypted tar archive. `pontoon backup` encrypts it.
         Backup: GET "/v1/backup", Admin,
             backup(), query BackupQuery => Tar;
-        /// The settings of scheduled backups, and how the last one went; null if they are off.
+        /// The settings of scheduled backups, how the last one went, and what a rescue would bring back; null if they are off.
         ShowBackups: GET "/v1/backups", Read,
             show_backups() => Option<backups::Backups>;
         /// Turns on scheduled backups, or changes their settings. The response has the passphrase that opens them.

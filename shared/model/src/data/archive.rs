@@ -58,6 +58,9 @@ pub struct ChunkSeries {
     /// The [`crate::BackupWriter::folder`] of the cluster that stored it.
     #[since(6)]
     pub writer: String,
+    /// The earlier series have every commit from before this time.
+    #[since(8)]
+    pub follows: Timestamp,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,6 +143,13 @@ impl Copies {
             let from = base.finished_at;
             Some(RestorableRange { snapshot: snapshot.number, from, until: until.max(from), is_open })
         })
+    }
+
+    /// The series with the chunks that continue a base backup, oldest first.
+    pub fn wal_after<'a>(&'a self, base: &VolumeSnapshot) -> impl Iterator<Item = &'a ChunkSeries> + use<'a> {
+        let (history, first) = base.wal().map_or((None, 0), |start| (self.archive.history(start.history), start.chunk));
+        let series = history.into_iter().flat_map(|history| &history.series);
+        series.filter(move |series| series.end > first.max(series.start))
     }
 
     /// The first chunk of a history that a base backup needs; `None` if it has no base backup.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{ControllerName, Secret, Timestamp, Trouble, wire};
+use crate::{ControllerName, Secret, StoredState, Timestamp, Trouble, wire};
 
 /// Where the cluster stores its backups, and how often it makes one.
 #[wire]
@@ -111,6 +111,12 @@ pub struct BackupsRow {
     /// A rescue has replaced this cluster, which therefore leaves the target alone.
     #[since(6)]
     pub is_fenced: bool,
+    /// `None` until the leader has stored the latest state with these settings.
+    #[since(8)]
+    pub stored: Option<StoredState>,
+    /// The names of the scheduled backups that the target should have.
+    #[since(8)]
+    pub kept: BTreeSet<String>,
 }
 
 /// The leader's checks of the backup target.
@@ -141,8 +147,20 @@ pub struct TargetFindings {
     pub unshared: BTreeMap<ControllerName, String>,
     /// The [`BackupWriter::folder`] of each other cluster that writes there.
     pub other_writers: BTreeSet<String>,
-    /// The name of a backup of the cluster that has disappeared.
+    /// The backups of the cluster and the builds that have disappeared, as a list for people.
     pub missing_backup: Option<String>,
+}
+
+impl TargetFindings {
+    const SEPARATOR: &str = ", ";
+
+    pub fn set_missing(&mut self, names: &[String]) {
+        self.missing_backup = (!names.is_empty()).then(|| names.join(Self::SEPARATOR));
+    }
+
+    pub fn lacks(&self, backup: &str) -> bool {
+        self.missing_backup.iter().flat_map(|names| names.split(Self::SEPARATOR)).any(|name| name == backup)
+    }
 }
 
 /// How backups went.
@@ -174,6 +192,8 @@ impl BackupsRow {
             is_hourly: false,
             kit_saved_at: None,
             is_fenced: false,
+            stored: None,
+            kept: BTreeSet::new(),
         }
     }
 

@@ -49,6 +49,23 @@ pub enum Place {
 }
 
 impl Place {
+    /// Begins no URL of a backup target.
+    const LOCKED: &str = "locked:";
+
+    /// Marks files in a backup target whose passphrase the cluster has forgotten. They stay apart from those that it
+    /// stores at the same URL later.
+    pub fn lock(&mut self) {
+        if !self.is_locked()
+            && let Self::Storage(url) = self
+        {
+            url.insert_str(0, Self::LOCKED);
+        }
+    }
+
+    pub fn is_locked(&self) -> bool {
+        matches!(self, Self::Storage(url) if url.starts_with(Self::LOCKED))
+    }
+
     /// For a sentence.
     pub fn describe(&self) -> String {
         match self {

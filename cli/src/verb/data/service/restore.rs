@@ -198,7 +198,10 @@ fn at_time(data: &AppData, number: Option<u32>, time: Timestamp, is_running: boo
             format!("that is before its oldest backup; the earliest time is {}", after.unwrap_or_default())
         }
     };
-    bail!("{app} cannot be restored to {}: {why}. Nothing was changed", utc(time))
+    let earlier = data.snapshots.iter().rfind(|one| one.at <= time);
+    let obstacle = earlier.and_then(|one| Some((one.number, data.out_of_reach.get(&one.number)?)));
+    let obstacle = obstacle.map(|(number, why)| format!(" Its backup {number} is out of reach: {why}."));
+    bail!("{app} cannot be restored to {}: {why}.{} Nothing was changed", utc(time), obstacle.unwrap_or_default())
 }
 
 fn last_archived(data: &AppData, number: Option<u32>) -> anyhow::Result<Source> {
@@ -226,8 +229,12 @@ fn last_archived(data: &AppData, number: Option<u32>) -> anyhow::Result<Source> 
              `pontoon db restore {app} {snapshot} --latest` brings back what was archived before that restore"
         );
     }
-    if let Some(newer) = data.snapshots.last().filter(|newest| number.is_none() && newest.at > time) {
+    let newest = data.snapshots.iter().rfind(|one| !one.is_missing());
+    if let Some(newer) = newest.filter(|newest| number.is_none() && newest.at > time) {
         return Source::snapshot(data, Some(newer.number));
     }
-    Ok(Source { snapshot, until: Some(RecoveryTarget::Latest), time })
+    // The archive has later WAL, which cannot be read.
+    let is_cut_short = data.snapshots.iter().any(|one| one.number == snapshot && one.loss.is_some());
+    let until = if is_cut_short { RecoveryTarget::Time(time) } else { RecoveryTarget::Latest };
+    Ok(Source { snapshot, until: Some(until), time })
 }

@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use pontoon_model::{
     AppName, Architecture, DeploymentId, Host, HostName, HostState, Location, MemoryBytes, Place, ProcessName, Release,
-    Repository, ServiceSettings, Size, SnapshotSchedule, Takeover, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
+    Repository, ServiceSettings, Size, SnapshotSchedule, Takeover, Timestamp, Volume, VolumeAction, VolumeSnapshot,
+    VolumesRow,
 };
 
 use super::commands::StartVolumeTask;
@@ -107,16 +108,13 @@ pub fn missing_host<'a>(state: &'a State, app: &AppName) -> Option<&'a HostName>
 fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> {
     let (app, copies) = (&row.app, state.copies_of(&row.app));
     let every = Duration::from_secs(schedule(state, app).every_secs.into());
-    let next_snapshot = match copies.and_then(|copies| copies.snapshots.last()) {
-        Some(last)
-            if (last.loss.is_some() || is_snapshot_misplaced(state, row, last)) && has_settled(state, app, now) =>
-        {
-            last.at
-        }
+    let scheduled = match copies.and_then(|copies| copies.snapshots.last()) {
+        Some(last) if must_replace_last_snapshot(state, row) && has_settled(state, app, now) => last.at,
         Some(last) if repeats_dump(state, app) => last.at.plus(every.min(DUMP_RETRY)),
         Some(last) => last.at.plus(every),
         None => row.volumes.values().map(|volume| volume.created_at).min()?.plus(every.min(FIRST_SNAPSHOT)),
     };
+    let next_snapshot = due_for_target(state, row, now).map_or(scheduled, |due| due.min(scheduled));
     // Also for an app that sleeps or only runs jobs. A standby has the data of its primary.
     let is_used = state.releases_with_volumes(app).next().is_some() && !state.awaits_rescue(row);
     let needs_snapshot = is_used
@@ -129,8 +127,48 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
     let wanted =
         [(state.is_left(&row.host), VolumeAction::Move { to: None }), (needs_snapshot, VolumeAction::Snapshot)];
     wanted.into_iter().filter(|(is_wanted, _)| *is_wanted).map(|(_, action)| action).find(|action| {
-        copies.is_none_or(|copies| copies.may_retry(action, now)) && state.checked_action(app, action).is_ok()
+        // Setting the target may have removed the cause of earlier failures.
+        let is_first_try = *action == VolumeAction::Snapshot
+            && state.backups().is_some()
+            && state.volume_task(app).is_none()
+            && failure_with_target(state, app).is_none();
+        let may_start = is_first_try || copies.is_none_or(|copies| copies.may_retry(action, now));
+        may_start && state.checked_action(app, action).is_ok()
     })
+}
+
+/// When the backup target should get what it lacks. Data that is older than the target goes there at once.
+fn due_for_target(state: &State, row: &VolumesRow, now: Timestamp) -> Option<Timestamp> {
+    let since = state.backups()?.progress.since;
+    let oldest = match state.copies_of(&row.app).and_then(|copies| copies.snapshots.last()) {
+        Some(last) if must_replace_last_snapshot(state, row) => last.at,
+        Some(last) => not_in(row, last).map(|(_, volume)| volume.created_at).min()?,
+        None => row.volumes.values().map(|volume| volume.created_at).min()?,
+    };
+    // An app that never starts gets its snapshot all the same.
+    let is_urgent = oldest <= since && has_settled(state, &row.app, now);
+    Some(if is_urgent { since } else { oldest.max(since).plus(FIRST_SNAPSHOT) })
+}
+
+/// The volumes that a snapshot lacks. It may have an earlier volume of the same name.
+pub(crate) fn not_in<'a>(
+    row: &'a VolumesRow,
+    snapshot: &'a VolumeSnapshot,
+) -> impl Iterator<Item = (&'a String, &'a Volume)> {
+    row.volumes.iter().filter(|(name, volume)| !snapshot.volumes.contains(*name) || snapshot.at < volume.created_at)
+}
+
+/// Whether the last snapshot has lost files, or belongs in another place.
+pub(crate) fn must_replace_last_snapshot(state: &State, row: &VolumesRow) -> bool {
+    let last = state.copies_of(&row.app).and_then(|copies| copies.snapshots.last());
+    last.is_some_and(|last| last.loss.is_some() || is_snapshot_misplaced(state, row, last))
+}
+
+/// Why the last snapshot has failed, if that was after the backup target was set.
+pub(crate) fn failure_with_target<'a>(state: &'a State, app: &AppName) -> Option<&'a str> {
+    let (last, since) =
+        (state.copies_of(app)?.failures(&VolumeAction::Snapshot).next()?, state.backups()?.progress.since);
+    Some(last.error.as_ref().filter(|_| last.at >= since)?.as_str())
 }
 
 /// A test restore also fails if its host restarts meanwhile, which says nothing about the next dump.
@@ -157,9 +195,10 @@ pub(crate) fn has_settled(state: &State, app: &AppName, now: Timestamp) -> bool 
         && state.volume_users(app).all(|servo| servo.one_off.is_some() || has_started(state, servo))
 }
 
-/// Whether the cluster could restore a snapshot in `place` after the host of the volumes is lost.
+/// Whether a snapshot in `place` is far enough from the volumes: in the backup target, or without one on another host.
 pub fn is_apart(state: &State, row: &VolumesRow, place: &Place) -> bool {
     match place {
+        Place::Host(_) if state.backups().is_some() => false,
         Place::Host(name) => *name != row.host && state.host(name).is_some_and(|host| !host.is_shut_out()),
         Place::Storage(url) => state.backups().is_some_and(|backups| backups.target.url == *url),
     }

@@ -262,6 +262,7 @@ impl State {
                 "{source} has no snapshot {number}; `pontoon volume show --app {source}` lists them"
             ))
         })?;
+        self.check_within_reach(source, snapshot)?;
         if snapshot.is_missing() {
             return Err(Rejected::conflict(format!(
                 "snapshot {number} of {source} is missing from {}; choose another. `pontoon status` says what to do \

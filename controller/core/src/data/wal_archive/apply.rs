@@ -2,10 +2,11 @@
 
 use pontoon_model::{
     AppName, ArchivePosition, BaseBackup, BaseReason, ChunkHeader, ChunkSeries, Copies, RecoveryTarget, ServoId,
-    VolumeAction, VolumeSnapshot, WalHistory,
+    Timestamp, VolumeAction, VolumeSnapshot, WalHistory,
 };
 
 use crate::data::commands::{AdvanceWalArchive, ArchiveStep, StartVolumeTask};
+use crate::level;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -15,9 +16,11 @@ impl State {
         match step {
             ArchiveStep::Begin { server, after, position } => self.open_history(app, *server, *after, *position)?,
             ArchiveStep::BeginSeries { history, place } => {
-                let (start, place) = (self.open_or_reject(app, |open| open.id == *history)?.next_chunk, place.clone());
-                let writer = self.backup_writer().folder.clone();
-                self.change_open(app, |open| open.series.push(ChunkSeries { id, place, start, end: start, writer }));
+                let open = self.open_or_reject(app, |open| open.id == *history)?;
+                let (start, writer) = (open.next_chunk, self.backup_writer().folder.clone());
+                let follows = if self.feature_level() >= level::STORED_STATE { open.until } else { Timestamp(0) };
+                let series = ChunkSeries { id, place: place.clone(), start, end: start, writer, follows };
+                self.change_open(app, |open| open.series.push(series));
             }
             ArchiveStep::Append { series, chunk } => self.append_chunk(app, *series, chunk)?,
             ArchiveStep::Idle { history, at } => {
@@ -144,7 +147,7 @@ impl State {
     ) -> Result<(), Rejected> {
         let (number, see) =
             (snapshot.number, format!("`pontoon volume show --app {app}` lists the times that can be restored"));
-        let range = self.copies_of(app).and_then(|copies| copies.restorable().find(|range| range.snapshot == number));
+        let range = self.copies_to_restore(app).restorable().find(|range| range.snapshot == number);
         let range =
             range.ok_or_else(|| Rejected::conflict(format!("no archived WAL continues snapshot {number}; {see}")))?;
         let can_catch_up = range.is_open && self.running_server_of(app).is_some();

@@ -14,7 +14,7 @@ const OF_CLUSTER: &[&str] = &[
     "FoundTrust CreateJoinToken AdmitMachine NoteCertificate RevokeJoinToken RotateAuthority RetireAuthority \
      RevokeMachine",
     "RegisterController SetTiming RegisterPeer SetSources SetOpenPorts LabelHost NoteClone RemoveController",
-    "SetBackups AskBackup NoteBackup NoteLatestBackup AskTargetCheck ConfirmRecoveryKit TakeOverBackups NoteFence",
+    "SetBackups AskBackup NoteLatestBackup AskTargetCheck ConfirmRecoveryKit TakeOverBackups NoteFence",
     "ChangeSettings ServeZone NoteZone SetCloudflare NoteDnsFailover RotateEdgeKeys PutCertificate RemoveCertificate",
     "SetMaintenance SetTemplateSource ChangeSignIn RaiseSerial NoteNewerPlace PutPool ChangePool RemovePool",
 ];
@@ -34,10 +34,6 @@ pub fn configure_cluster(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
 pub fn configure_app(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
     let app = app_where(cluster, dice, is_plain)?;
     send_line(cluster, dice, OF_APP, &app)
-}
-
-pub fn set_backups(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
-    send_line(cluster, dice, &["SetBackups"], &name("web"))
 }
 
 /// Often only its beginning, so that what that has added stays.
@@ -60,7 +56,7 @@ fn adapt(cluster: &Cluster, command: &mut Command, app: AppName) -> Option<()> {
         Command::AdmitMachine(it) => (it.name, it.site) = ("spare".into(), Some(name("east"))),
         Command::NoteCertificate(it) => (it.role, it.name) = (MachineRole::Agent, "spare".into()),
         Command::RevokeMachine(it) => (it.role, it.name) = (MachineRole::Agent, "spare".into()),
-        Command::SetBackups(it) => it.target.as_mut()?.secrets_mut().for_each(|value| *value = secret.clone()),
+        Command::SetBackups(it) => it.target = Some(target_at(cluster, &it.target.as_ref()?.url, true)),
         Command::NoteFence(it) => (it.url, it.is_fenced) = (state.backups()?.target.url.clone(), false),
         Command::ChangeSettings(it) => it.base_domain = "apps.example.org".into(),
         Command::SetCloudflare(it) => it.token = Some(secret),

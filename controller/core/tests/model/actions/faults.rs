@@ -10,6 +10,7 @@ use pontoon_core::operations::steps;
 use pontoon_model::operations::drill::Drill;
 
 use super::*;
+use crate::model::cluster::target::File;
 use crate::model::cluster::{HOSTS, person};
 use crate::model::oracles;
 
@@ -103,7 +104,10 @@ pub fn damage_snapshot(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
     let snapshot = dice.recent(&cluster.state.copies_of(&app)?.snapshots)?.clone();
     match snapshot.added {
         Some(_) => cluster.send(NoteDamaged { app, location: snapshot.location, why: "a bad chunk".into() }),
-        None => cluster.send(NoteLosses { losses: [(app, [(snapshot.number, Some(Loss::Files))].into())].into() }),
+        None => {
+            cluster.remove_file(&snapshot.location.place, &File::Snapshot(snapshot.digest));
+            cluster.send(NoteLosses { losses: [(app, [(snapshot.number, Some(Loss::Files))].into())].into() })
+        }
     }
 }
 
@@ -121,13 +125,12 @@ pub fn turn_disk_back(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
 /// All machines are lost, and new ones get their names.
 pub fn rescue(cluster: &mut Cluster, _: &mut Dice) -> Option<()> {
     let target = cluster.state.backups()?.target.clone();
-    let (url, sites) = (target.url.clone(), HOSTS.map(name).into());
+    let sites = HOSTS.map(name).into();
     let circumstances = Circumstances { is_rehearsal: false, target, sites, base_domain: None };
     cluster.state = cluster.state.clone().into_next_epoch(None, cluster.now).into_rescue(&circumstances);
     (cluster.agents, cluster.leader) = Default::default();
     oracles::note_disaster(cluster);
     cluster.start_machines();
-    let (findings, losses) = Default::default();
-    cluster.apply(NoteTargetCheck { url, files_at: Some(cluster.now), findings, losses }).unwrap();
+    cluster.check_target();
     cluster.start("all machines are lost; rescue", steps::rescue(person()), None)
 }

@@ -6,6 +6,7 @@ mod databases;
 mod deploys;
 mod faults;
 mod projects;
+mod targets;
 mod trash;
 mod volumes;
 
@@ -18,6 +19,7 @@ use pontoon_core::State;
 use pontoon_model::*;
 pub use projects::SHARED_FOLDER;
 use projects::*;
+use targets::*;
 use trash::*;
 use volumes::*;
 
@@ -99,6 +101,10 @@ pub const THEMES: &[Theme] = themes! {
     // Backups, and disks that fail.
     set_backups new_app_with_volume create_database snapshot => snapshot damage_snapshot turn_disk_back
         keep_older_volumes rescue remove_app restore change_schedule wait_minutes wait_minutes configure_cluster;
+    // Backup targets that come late, change and go.
+    new_app_with_volume create_database snapshot set_backups => set_backups set_backups set_backups set_backups
+        end_backups empty_former_target snapshot snapshot restore_snapshot damage_snapshot deploy deploy_compose
+        create_database remove_volume remove_app restore prune fail_next_task wait_minutes rescue;
     // Settings.
     create_project new_app => configure_cluster configure_cluster configure_cluster configure_app configure_app
         configure_project act_as_member rotate_sealing_key remove_app restore restore;

@@ -6,6 +6,7 @@ use pontoon_model::*;
 
 use super::Cluster;
 use super::disks::{Store, folders};
+use super::target::File;
 
 impl Cluster {
     pub(super) fn keep_archive(&mut self, app: &AppName) {
@@ -33,10 +34,11 @@ impl Cluster {
         }
         let WalHistory { id: history, end: from, series, next_chunk, .. } = self.open_history(app)?.clone();
         if series.last().is_none_or(|last| last.place != place) {
-            self.advance_archive(app, ArchiveStep::BeginSeries { history, place });
+            self.advance_archive(app, ArchiveStep::BeginSeries { history, place: place.clone() });
         }
         let series = self.open_history(app)?.series.last()?.id;
         let chunk = ChunkHeader { at: self.now, from, to: ArchivePosition { lsn: from.lsn + 1, ..from } };
+        self.put_file(&place, File::Chunk { series, number: next_chunk }, true);
         self.advance_archive(app, ArchiveStep::Append { series, chunk });
         let committed = self.disks.live(&self.state, app);
         self.store(app, Store::Wal { history }).extend(committed);

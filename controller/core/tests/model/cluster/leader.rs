@@ -144,6 +144,7 @@ impl Cluster {
                 }
             }
         }
+        self.keep_target();
         self.state.index() != state.index()
     }
 }

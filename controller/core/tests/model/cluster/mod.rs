@@ -7,6 +7,7 @@ mod leader;
 mod members;
 pub mod programs;
 pub mod services;
+pub mod target;
 mod volume_tasks;
 mod workload;
 
@@ -39,6 +40,8 @@ pub struct Cluster {
     /// Of the hosts that have power.
     pub agents: BTreeMap<HostName, agents::Agent>,
     pub disks: disks::Disks,
+    /// By URL, also the former ones.
+    pub targets: BTreeMap<String, target::Target>,
     pub programs: programs::Programs,
     /// The next servo of each of these apps exits at its start.
     pub failing_starts: BTreeSet<AppName>,

@@ -9,6 +9,7 @@ use pontoon_model::*;
 
 use super::Cluster;
 use super::disks::{Store, Tokens, folders};
+use super::target::File;
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -167,6 +168,7 @@ impl Cluster {
             snapshot.base = Some(BaseBackup { finished_at: self.now, wal, reason: BaseReason::Regular });
         }
         *self.store(app, Store::Snapshot(digest)) = self.disks.live(&self.state, app);
+        self.put_file(&place, File::Snapshot(digest), snapshot.added.is_none());
         self.step(app, TaskStep::Stored(snapshot.into()))
     }
 }

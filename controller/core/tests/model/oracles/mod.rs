@@ -6,6 +6,7 @@ mod live_data;
 mod locks;
 mod passwords;
 mod projects;
+mod readiness;
 mod replacing;
 mod rollbacks;
 mod trash;
@@ -106,4 +107,5 @@ pub fn after_step(cluster: &mut Cluster) {
     passwords::check(cluster, &state);
     data::check(cluster, &state);
     live_data::check(cluster, &state);
+    readiness::check(cluster, &state);
 }

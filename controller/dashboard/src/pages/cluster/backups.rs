@@ -1,7 +1,7 @@
 //! The cluster's scheduled backups.
 
 use pontoon_api::data::backups::{Backups, SetBackups, TakeOver};
-use pontoon_model::MemoryBytes;
+use pontoon_model::{MemoryBytes, Readiness, RescuePart, TargetHistory};
 
 use crate::pages::prelude::*;
 use crate::typed::required;
@@ -40,8 +40,14 @@ async fn show(api: Api) -> Answer<Markup> {
     ]);
     let page = Page::of(Section::Backups)
         .about("Encrypted copies of the cluster's state. Snapshots of databases and volumes go to the same place.");
-    Ok(page.busy(backups.is_some_and(|now| is_running(now) || now.check_asked > now.checked_at)).show(html! {
-        @if let Some(backups) = backups { (state(backups)) (kit_card(backups)) } @else { (notices(Tone::Warning, ["Backups are off."])) }
+    let is_copying = |now: &Backups| now.rescue.iter().any(|part| part.state.is_under_way());
+    let is_busy = |now: &Backups| is_running(now) || now.check_asked > now.checked_at || is_copying(now);
+    Ok(page.busy(backups.is_some_and(is_busy)).show(html! {
+        @if let Some(backups) = backups {
+            (rescue_card(backups)) (state(backups)) (kit_card(backups))
+        } @else {
+            (notices(Tone::Warning, ["Backups are off, so nothing could be rescued."]))
+        }
         (card("Settings").show(form))
     }))
 }
@@ -49,6 +55,43 @@ async fn show(api: Api) -> Answer<Markup> {
 fn is_running(backups: &Backups) -> bool {
     let ended = backups.last.as_ref().map(|last| last.at.0).max(backups.failed_at);
     ended.is_none() || backups.asked > ended
+}
+
+fn rescue_card(backups: &Backups) -> Markup {
+    let mut parts = Vec::from_iter(&backups.rescue);
+    parts.sort_by_key(|part| (!part.state.is_problem(), part.state == Readiness::Stored));
+    let list = List::new("parts of a rescue", parts, |part| part.title());
+    let list = list.table(&["Part", "State", "Data as of", "Details"], |part| {
+        html! {
+            th scope="row" { (part.title()) }
+            td { (badge(tone_of(part), &part.state.to_string())) }
+            td { (time_or(part.data_at.map(|at| at.0), "–")) }
+            td.prose { (message(&part.explanation())) }
+        }
+    });
+    card("Rescue").about(&format!("If all machines were lost now, a rescue {}.", backups.rescue_summary())).show(list)
+}
+
+fn tone_of(part: &RescuePart) -> Tone {
+    match part.state {
+        Readiness::Stored => Tone::Good,
+        Readiness::Pending | Readiness::Copying => Tone::Busy,
+        Readiness::Missing => Tone::Bad,
+        Readiness::Excluded => Tone::Neutral,
+    }
+}
+
+fn in_words(history: &TargetHistory) -> String {
+    history.describe(|at| format!("{} UTC", text::utc(at.0)))
+}
+
+fn effect_of_turning_off(backups: &Backups) -> String {
+    let effect = "No more are made, so nothing new can be rescued. The stored ones stay, and open only with the \
+                  passphrase that you have kept.";
+    match Vec::from_iter(backups.only_here.iter().map(in_words)).join("; ") {
+        lost if lost.is_empty() => effect.to_owned(),
+        lost => format!("{effect} The cluster can no longer restore {lost}."),
+    }
 }
 
 fn state(backups: &Backups) -> Markup {
@@ -59,7 +102,7 @@ fn state(backups: &Backups) -> Markup {
         @if backups.protects_predecessor {
             (Form::new(Endpoint::TakeOverBackups, "/backups/take-over", "Take over").subject("backups").ask("Only if the cluster that this one was restored from is gone for good. Its old snapshots and WAL are then deleted as they expire."))
         }
-        (Form::new(Endpoint::EndBackups, "/backups/off", "Turn off").subject("backups").ask("No more are made. The stored ones stay, and open only with the passphrase that you have kept."))
+        (Form::new(Endpoint::EndBackups, "/backups/off", "Turn off").subject("backups").ask(effect_of_turning_off(backups)))
     };
     let state = match &backups.error {
         _ if is_running(backups) => badge(Tone::Busy, "running"),
@@ -86,7 +129,7 @@ fn kit_card(backups: &Backups) -> Markup {
         }
     };
     card("Recovery kit").action(actions).show(html! {
-        p { "If all machines are lost, this one file brings the cluster back." }
+        p { "If all machines are lost, a rescue needs this one file." }
         dl.facts { (fact("Saved", time_or(backups.kit_saved_at, "not confirmed"))) }
     })
 }
@@ -126,13 +169,22 @@ async fn save(form: Submitted) -> Answer<Markup> {
             "A bucket needs both keys. Enter this one, also if it has not changed.",
         ));
     }
+    if let Some(now) = form.send(call::show_backups()).await?
+        && let left @ [_, ..] = now.left_behind_by(&body)
+    {
+        form.confirm(html! {
+            (notices(Tone::Warning, [format!("These stay in {}, and can only be restored while that is the target:", now.url)]))
+            ul { @for history in left { li { (in_words(history)) } } }
+            p { "The current data is copied to the new target at once." }
+        })?;
+    }
     let set = form.send(call::set_backups(&body)).await?;
     let versioned = if set.versioned {
         " The bucket keeps deleted files, so give it a lifecycle rule for noncurrent versions."
     } else {
         ""
     };
-    show_kit(&form, versioned).await
+    show_kit(&form, &format!(" Your data is being copied now; Backups shows when all of it is there.{versioned}")).await
 }
 
 async fn kit(form: Submitted) -> Answer<Markup> {

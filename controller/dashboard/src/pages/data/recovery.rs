@@ -27,7 +27,7 @@ pub(super) fn draw(data: &AppData, own: Option<&Service>, standby: Option<&Servi
         let effect = format!("It starts on another host, without what was written after {} UTC.", text::utc(at.0));
         (effect.clone(), form.hidden("item", snapshot).hidden("wal", has_wal).ask(effect))
     };
-    let snapshots = data.snapshots.iter().filter(|one| is_left(data, one, hosts));
+    let snapshots = data.snapshots.iter().filter(|one| !one.is_missing() && is_left(data, one, hosts));
     let ranges = data.restorable.iter().filter(|range| snapshots.clone().any(|one| one.number == range.snapshot));
     let (about, button) = if let Some((own, standby)) = own.zip(standby.filter(|one| one.is_running())) {
         (

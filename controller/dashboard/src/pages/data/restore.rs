@@ -41,10 +41,12 @@ pub(super) fn draw(data: &AppData, service: Option<&Service>, hosts: &[pontoon_a
             td { (time(one.at.0)) }
             td { (MemoryBytes(one.size)) }
             td { (one.location.place) }
-            td.prose { @if !one.is_intact() { (badge(Tone::Bad, "may not restore")) " " } (one.describe()) }
+            td.prose { @if !one.is_intact() && !one.is_missing() { (badge(Tone::Bad, "may not restore")) " " } (data.describe(one)) }
             td {
                 @if is_lost && !super::recovery::is_left(data, one, hosts) {
                     (badge(Tone::Bad, "its host is down"))
+                } @else if one.is_missing() {
+                    (badge(Tone::Bad, "not restorable"))
                 } @else {
                     div.actions {
                         @if one.added.is_some() { (ui::offer(Endpoint::ListSnapshotFiles, format!("/apps/{app}/data/files?snapshot={}", one.number), "Files")) }

@@ -60,12 +60,12 @@ fn remedy(problem: &Problem) -> Markup {
             of_app(Tab::Data, "Open the volumes")
         }
         SnapshotFailed | SnapshotDamaged | SnapshotMissing | TestRestoreFailed | DumpFailed | WalArchiveFailing
-        | WalArchiveGap => of_app(Tab::Data, "Open the snapshots"),
+        | WalArchiveGap | DataNotInTarget => of_app(Tab::Data, "Open the snapshots"),
         ServiceNotReady | FailoverImpossible | StandbyBehind | MembersUnreachable | SettingIgnored
         | VersionEndOfLife | CollationChanged => of_app(Tab::Data, "Open the database"),
         BackupOverdue | NoRemoteSnapshot => ui::offer(Endpoint::SetBackups, "/backups", "Set up backups"),
         BackupTargetUnusable | BackupSecondWriter | BackupMissing | BackupsNotTakenOver | RecoveryKitNotSaved
-        | ClusterReplaced | ClusterWentBack | ClusterIsRehearsal => {
+        | StateNotInTarget | BuildNotInTarget | ClusterReplaced | ClusterWentBack | ClusterIsRehearsal => {
             ui::offer(Endpoint::ShowBackups, "/backups", "Open the backups")
         }
         CertificateExpiring => ui::offer(Endpoint::RetryOrders, "/https", "Renew it"),

@@ -5,7 +5,8 @@ use std::time::Duration;
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::Changed;
-use pontoon_api::data::backups::{Backups, BackupsSet, SetBackups, TakeOver};
+use pontoon_api::data::backups::{Backups, BackupsSet, SetBackups, TakeOver, is_same_url};
+use pontoon_core::data::{readiness, restorable};
 use pontoon_core::level;
 use pontoon_core::{State, command};
 use pontoon_model::{BackupTarget, BackupsRow, SecretPlace, StoredBackup};
@@ -26,7 +27,7 @@ const CHECK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(12);
 /// Bounds of the time from one backup to the next.
 const EVERY: std::ops::RangeInclusive<Duration> = Duration::from_secs(900)..=Duration::from_secs(31 * 24 * 3600);
 
-pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<Option<Backups>> {
+pub(crate) async fn show(Context(cluster): Context<Cluster>, Snapshot(state): Snapshot) -> Json<Option<Backups>> {
     let to_response = |row: &std::sync::Arc<BackupsRow>| {
         let BackupsRow { target, progress, latest_error, check, kit_saved_at, .. } = BackupsRow::clone(row);
         let of_apps = state.copies().filter_map(|row| snapshot_missing(&state, &row.app));
@@ -51,6 +52,8 @@ pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<Option<Backups>> {
             check_asked: check.asked.map(|at| at.0),
             checked_at: check.files_at.map(|at| at.0),
             findings: findings.map(|problem| problem.message).collect(),
+            rescue: readiness::parts(&state, cluster.feed.now()),
+            only_here: restorable::only_in_target(&state),
         }
     };
     Json(state.backups().map(to_response))
@@ -69,7 +72,9 @@ pub(crate) async fn set(
     if before.is_rehearsal() {
         before.check_target_is_open()?;
     }
-    let known = before.backups().filter(|row| row.target.url == url);
+    let known = before.backups().filter(|row| is_same_url(&row.target.url, &url));
+    // Snapshots belong to the URL as it is spelled.
+    let url = known.map_or(url, |row| row.target.url.clone());
     let host_key = host_key.or_else(|| known?.target.host_key.clone());
     let bundles = bundles.unwrap_or(known.is_none_or(|row| row.target.bundles));
     let mut access = Access { endpoint, region, access_key, secret_key, session_token, host_key };

@@ -6,17 +6,18 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use pontoon_backup::seal::{SecretString, open_from};
-use pontoon_core::State;
-use pontoon_core::command::NoteLatestBackup;
-use pontoon_kit::CancellationToken;
+use pontoon_core::command::{NoteLatestBackup, NoteStoredState};
+use pontoon_core::data::readiness;
+use pontoon_core::{State, level};
+use pontoon_kit::{CancellationToken, next_tick};
 use pontoon_model::{BackupsRow, Digest};
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::io::ReaderStream;
 
 use super::task::{BackupMaker, CHECK_EVERY, PATIENCE};
@@ -25,6 +26,8 @@ use crate::leader::{LeaderTask, Term};
 
 /// With the 20 s between two chunks of WAL, the loss of all sites costs less than a minute of a database's writes.
 const INTERVAL: Duration = Duration::from_secs(30);
+/// A round that is almost due does not wait for another tick.
+const TICK_JITTER: Duration = Duration::from_secs(1);
 /// How long a state waits for its new bundles.
 const BUNDLES_GRACE: Duration = Duration::from_secs(5);
 /// A failure is reported when it has happened this often in a row.
@@ -45,10 +48,15 @@ pub struct Bundles {
 }
 
 impl Bundles {
+    const FOLDER: &str = "bundles";
+
     pub async fn list(latest: &Target, passphrase: SecretString) -> Result<Self, TargetError> {
-        let folder = latest.below("bundles");
-        let stored = folder.files().await?.into_iter().filter_map(|(name, _)| name.parse().ok()).collect();
+        let (folder, stored) = (latest.below(Self::FOLDER), Self::digests(latest).await?);
         Ok(Self { folder, stored, passphrase, runtime: Handle::current() })
+    }
+
+    pub(super) async fn digests(latest: &Target) -> Result<BTreeSet<Digest>, TargetError> {
+        Ok(latest.below(Self::FOLDER).files().await?.into_iter().filter_map(|(name, _)| name.parse().ok()).collect())
     }
 
     pub(super) fn has(&self, digest: &Digest) -> bool {
@@ -82,8 +90,13 @@ impl LeaderTask for LatestKeeper {
         let (mut stored, mut due) = (None, Instant::now());
         let mut reporter = Reporter { maker: &self.0, failures: 0 };
         loop {
-            sleep_until(due.max(Instant::now() + CHECK_EVERY)).await;
+            next_tick(CHECK_EVERY).await;
             let state = self.0.feed.snapshot();
+            // A new snapshot may have pushed out the one that the stored state lists.
+            let is_urgent = || reporter.failures == 0 && readiness::is_stored_state_behind(&state);
+            if Instant::now() + TICK_JITTER < due && !is_urgent() {
+                continue;
+            }
             // A restore finds the cluster by a scheduled backup.
             let row = state.backups().filter(|row| row.progress.last.is_some() && state.is_target_open());
             let Some(row) = row.filter(|_| stored != Some(state.index())) else { continue };
@@ -137,6 +150,8 @@ struct Round<'a> {
     row: &'a BackupsRow,
     latest: Target,
     passphrase: SecretString,
+    /// The bundles that are in the target by now.
+    present: Mutex<BTreeSet<Digest>>,
 }
 
 impl<'a> Round<'a> {
@@ -149,12 +164,17 @@ impl<'a> Round<'a> {
         let (target, passphrase) = Target::with_passphrase(&row.target, &maker.sealing)?;
         let cluster = before.trust().founding().map_or("", |founding| &founding.cluster);
         let latest = folder(&target.place_of(&before.backup_writer().folder), cluster);
-        Ok(Self { maker, term, before, row, latest, passphrase })
+        Ok(Self { maker, term, before, row, latest, passphrase, present: Mutex::default() })
+    }
+
+    fn present(&self) -> MutexGuard<'_, BTreeSet<Digest>> {
+        self.present.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the index of a state that needs no further round.
     async fn run(&self, reporter: &mut Reporter<'_>) -> Result<u64, TargetError> {
         let bundles = Arc::new(Bundles::list(&self.latest, self.passphrase.clone()).await?);
+        self.present().clone_from(&bundles.stored);
         let (wanted_before, all_sent) = (self.bundles_of(self.before), CancellationToken::new());
         let sending = async {
             let sent = self.store_new_bundles(&bundles, &wanted_before).await;
@@ -162,14 +182,14 @@ impl<'a> Round<'a> {
             sent
         };
         let (sent, ()) = tokio::join!(sending, self.store_states_until(&all_sent, reporter));
-        let state = self.term.uninterrupted(self.store_state()).await?;
+        let (state, index) = self.term.uninterrupted(self.store_state()).await?;
         let wanted = self.bundles_of(&state);
         for digest in bundles.stored.difference(&wanted) {
             bundles.folder.remove(&digest.to_string()).await?;
         }
         sent?;
         let has_all_bundles = wanted.is_subset(&wanted_before);
-        Ok(if has_all_bundles { state.index() } else { self.before.index() })
+        Ok(if has_all_bundles { index } else { self.before.index() })
     }
 
     /// Fails if this round may no longer write where it began, as after a fence.
@@ -197,19 +217,34 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// What is there stays until its replacement has been read back.
-    async fn store_state(&self) -> Result<Arc<State>, TargetError> {
+    /// What is there stays until its replacement has been read back. Returns the state, and the index up to which
+    /// nothing else has changed.
+    async fn store_state(&self) -> Result<(Arc<State>, u64), TargetError> {
         // What was there before the claim is older, whatever the time in its name says.
         let earlier = self.latest.list(None).await?;
         self.claim().await?;
         let (state, at) = (self.current_state()?, self.maker.feed.now());
+        let present = self.present().clone();
         let source = Source::new(state.clone(), &self.maker.sealing, None, PATIENCE);
         let source = source.map_err(|error| TargetError::local(&error))?;
         let stored = self.maker.store(&self.latest, source, at, self.passphrase.clone()).await?;
         for backup in earlier.iter().filter(|backup| backup.name != stored.name) {
             self.latest.remove(&backup.name).await?;
         }
-        Ok(state)
+        let index = self.note_stored(&state, &present).await?;
+        Ok((state, index))
+    }
+
+    /// Returns the index of the note if nothing came between it and `state`, so that it causes no further round.
+    async fn note_stored(&self, state: &State, bundles: &BTreeSet<Digest>) -> Result<u64, TargetError> {
+        let stored = Some(readiness::stored_state(state, &|digest| bundles.contains(digest)));
+        let is_news = self.maker.feed.look(|now| now.backups().is_some_and(|row| row.stored != stored));
+        if !is_news || state.feature_level() < level::STORED_STATE {
+            return Ok(state.index());
+        }
+        let noted = self.maker.copier.commit(NoteStoredState { since: self.row.progress.since, stored }).await;
+        let (_, index) = noted.map_err(|error| TargetError::local(&error))?;
+        Ok(if index == state.index() + 1 { index } else { state.index() })
     }
 
     async fn claim(&self) -> Result<(), TargetError> {
@@ -252,7 +287,10 @@ impl<'a> Round<'a> {
         bundles.folder.write(&name, bytes, blob.size.0, bundles.passphrase.clone()).await?;
         let reader = Arc::clone(bundles);
         let read_back = pontoon_kit::spawn_blocking(move || reader.copy(&digest, &mut io::sink())).await;
-        let Err(error) = read_back.unwrap_or_else(|error| Err(TargetError::local(&error))) else { return Ok(()) };
+        let Err(error) = read_back.unwrap_or_else(|error| Err(TargetError::local(&error))) else {
+            self.present().insert(digest);
+            return Ok(());
+        };
         // It must not be taken for a good one.
         bundles.folder.remove(&name).await.and(Err(error))
     }

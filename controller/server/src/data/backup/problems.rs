@@ -1,10 +1,14 @@
 //! Problems of scheduled backups and their target.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
-use pontoon_core::{State, level};
+use pontoon_core::State;
+use pontoon_core::data::readiness;
 use pontoon_model::operations::Kind as OperationKind;
-use pontoon_model::{BackupsRow, Timestamp};
+use pontoon_model::{App, BackupsRow, RescuePart, RescuePartKind, Timestamp};
 
 use super::writers::name_of_writer;
 use super::{Target, probe};
@@ -23,10 +27,40 @@ pub(crate) fn all(state: &State, now: Timestamp) -> Vec<Problem> {
     if !state.is_target_open() {
         return Vec::new();
     }
-    let overdue = overdue_backup(row, now).or_else(|| stale_latest(row));
     let mut problems = of_check(state, row);
-    problems.extend(overdue.into_iter().chain(not_taken_over(state, row)).chain(kit_not_saved(state, row)));
+    problems.extend(overdue_backup(row, now).into_iter().chain(not_taken_over(state, row)));
+    problems.extend(readiness::parts(state, now).iter().filter(|part| part.name.is_none()).filter_map(of_part));
     problems
+}
+
+/// What a rescue would not bring back of these apps.
+pub(crate) fn of_apps(state: &State, apps: &[&Arc<App>], now: Timestamp) -> Vec<Problem> {
+    if !state.is_target_open() {
+        return Vec::new();
+    }
+    let builds = BTreeSet::from_iter(apps.iter().map(|app| &app.name));
+    let owners = BTreeSet::from_iter(apps.iter().map(|app| state.data_owner(&app.name)));
+    let is_meant = |part: &&RescuePart| {
+        let names = if part.kind == RescuePartKind::Build { &builds } else { &owners };
+        part.name.as_ref().is_some_and(|name| names.contains(name))
+    };
+    readiness::parts(state, now).iter().filter(is_meant).filter_map(of_part).collect()
+}
+
+fn of_part(part: &RescuePart) -> Option<Problem> {
+    let why = part.why.as_ref().filter(|_| part.state.is_problem())?;
+    let (kind, what) = match part.kind {
+        RescuePartKind::State => (Kind::StateNotInTarget, "a rescue would not bring back the cluster as it is"),
+        RescuePartKind::Kit => (Kind::RecoveryKitNotSaved, "no rescue is possible without the recovery kit"),
+        RescuePartKind::Build => (Kind::BuildNotInTarget, "a rescue would not bring back its build"),
+        _ if part.data_at.is_some() => (Kind::DataNotInTarget, "a rescue would not bring back all of its data"),
+        _ => (Kind::DataNotInTarget, "a rescue would not bring back its data"),
+    };
+    let problem = match &part.name {
+        Some(app) => Problem::of_app(Critical, kind, app, format!("{what}: {why}")),
+        None => Problem::new(Critical, kind, Problem::CLUSTER, format!("{what}: {why}")),
+    };
+    Some(Problem { next_step: part.next_step.clone(), ..problem })
 }
 
 /// Replaces the advice for apps while a rescue brings them back.
@@ -80,8 +114,7 @@ fn second_writer(state: &State, row: &BackupsRow) -> Option<Problem> {
 }
 
 fn missing_backup(row: &BackupsRow) -> Option<Problem> {
-    let what =
-        format!("the backup {} has disappeared from the backup target", row.check.findings.missing_backup.as_ref()?);
+    let what = format!("the backup target has lost {}", row.check.findings.missing_backup.as_ref()?);
     let problem = Problem::new(Warning, Kind::BackupMissing, Problem::CLUSTER, what);
     Some(problem.next_step(
         "find out why: a drive may not be mounted, or an intruder may have deleted it (docs/cluster/rescue.md). \
@@ -98,25 +131,6 @@ fn not_taken_over(state: &State, row: &BackupsRow) -> Option<Problem> {
     Some(problem.next_step(
         "if that cluster is gone for good, run `pontoon backup take-over`, which gives up any newer data that it had",
     ))
-}
-
-fn kit_not_saved(state: &State, row: &BackupsRow) -> Option<Problem> {
-    if row.kit_saved_at.is_some() || state.feature_level() < level::RESCUE {
-        return None;
-    }
-    let what = "nobody has confirmed that the recovery kit is saved; without it, the backups are lost with the cluster";
-    let problem = Problem::new(Warning, Kind::RecoveryKitNotSaved, Problem::CLUSTER, what);
-    Some(
-        problem.next_step(
-            "keep what `pontoon backup kit` prints outside the cluster, then run `pontoon backup kit --saved`",
-        ),
-    )
-}
-
-fn stale_latest(row: &BackupsRow) -> Option<Problem> {
-    let why = row.latest_error.as_ref()?;
-    let what = format!("a restore from the backup target would miss the newest snapshots or a release: {why}");
-    Some(Problem::new(Warning, Kind::BackupOverdue, Problem::CLUSTER, what).next_step("see `pontoon backup show`"))
 }
 
 fn overdue_backup(row: &BackupsRow, now: Timestamp) -> Option<Problem> {

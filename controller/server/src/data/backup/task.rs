@@ -1,12 +1,14 @@
 //! Makes the cluster's own backups by their schedule, reads each back, and removes old ones.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pontoon_backup::seal::SecretString;
 use pontoon_consensus::{ProposeError, Proposer, StateFeed};
-use pontoon_core::command::NoteBackup;
+use pontoon_core::command::{NoteBackup, NoteKeptBackups};
+use pontoon_core::level;
 use pontoon_kit::{CancellationToken, next_tick};
-use pontoon_model::{BackupsRow, Place, StoredBackup, Timestamp, Trouble};
+use pontoon_model::{BackupTarget, BackupsRow, Place, StoredBackup, Timestamp, Trouble};
 
 use super::{Source, Target, TargetError, stream, superfluous};
 use crate::blobs::{BlobStore, Fetcher};
@@ -41,13 +43,21 @@ impl LeaderTask for BackupMaker {
             if let Some(row) = due {
                 // Otherwise a backup could stay in the target without having been verified.
                 let noted = term.uninterrupted(self.make_and_describe(&row)).await;
-                self.record(noted).await;
+                if self.is_still_target(&row) {
+                    self.record(noted).await;
+                }
             }
         }
     }
 }
 
 impl BackupMaker {
+    /// A backup in a former target must not count for the new one.
+    fn is_still_target(&self, BackupsRow { target, .. }: &BackupsRow) -> bool {
+        let is_same = |now: &BackupTarget| now.url == target.url && now.endpoint == target.endpoint;
+        self.feed.look(|state| state.backups().is_some_and(|row| is_same(&row.target)))
+    }
+
     async fn make_and_describe(&self, row: &BackupsRow) -> NoteBackup {
         match self.make(row).await {
             Ok(stored) => {
@@ -87,7 +97,7 @@ impl BackupMaker {
             Source::new(state, &self.sealing, bundles, PATIENCE).map_err(|error| TargetError::local(&error))?;
         let cluster = source.cluster.clone();
         let stored = self.store(&target, source, at, passphrase).await?;
-        if let Err(error) = remove_old(&target, &cluster, at).await {
+        if let Err(error) = self.remove_old(row, &target, &cluster, at).await {
             tracing::warn!(%error, "old backups of the cluster were not removed; trying again after the next one");
         }
         Ok(stored)
@@ -119,12 +129,25 @@ impl BackupMaker {
         }
         Ok(stored)
     }
-}
 
-async fn remove_old(target: &Target, cluster: &str, now: Timestamp) -> Result<(), TargetError> {
-    let all = target.list(Some(cluster)).await?;
-    for backup in superfluous(&all, now) {
-        target.remove(&backup.name).await?;
+    /// Records them first, so that no check takes them for lost.
+    async fn remove_old(
+        &self,
+        row: &BackupsRow,
+        target: &Target,
+        cluster: &str,
+        now: Timestamp,
+    ) -> Result<(), TargetError> {
+        let all = target.list(Some(cluster)).await?;
+        let old = BTreeSet::from_iter(superfluous(&all, now).into_iter().map(|backup| backup.name.clone()));
+        if self.feed.look(|state| state.feature_level() >= level::STORED_STATE) {
+            let added = all.into_iter().map(|backup| backup.name).collect();
+            let note = NoteKeptBackups { url: row.target.url.clone(), added, removed: old.clone() };
+            self.copier.commit(note).await.map_err(|error| TargetError::local(&error))?;
+        }
+        for name in &old {
+            target.remove(name).await?;
+        }
+        Ok(())
     }
-    Ok(())
 }

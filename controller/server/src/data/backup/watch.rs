@@ -1,9 +1,11 @@
 //! Checks that the backup target still is what the state says: shared by all controllers, written by this cluster alone, and complete
 //! (docs/decisions/0048).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use pontoon_core::command::NoteTargetCheck;
+use pontoon_core::command::{NoteKeptBackups, NoteStoredState, NoteTargetCheck};
+use pontoon_core::data::readiness;
 use pontoon_core::{State, level};
 use pontoon_kit::next_tick;
 use pontoon_model::{BackupsRow, Place, TargetFindings};
@@ -11,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::target::S3;
 use super::task::CHECK_EVERY;
-use super::{Target, TargetError, probe};
+use super::{Bundles, Target, TargetError, latest, probe};
 use crate::data::volumes::Copier;
 use crate::leader::{LeaderTask, Term};
 
@@ -45,6 +47,11 @@ impl LeaderTask for TargetWatcher {
             }
             let note = self.round(&state, row, &founding.cluster, is_brief).await;
             due = Instant::now() + if is_usable(&note.findings) { ROUND_EVERY } else { RETRY };
+            // Its findings may be those of another endpoint.
+            let is_set_again = |now: &State| now.backups().is_none_or(|now| now.progress.since != row.progress.since);
+            if self.0.feed.look(is_set_again) {
+                continue;
+            }
             let is_news = note.files_at.is_some() || note.findings != row.check.findings;
             if is_news && let Err(error) = self.0.commit(note).await {
                 tracing::debug!(%error, "could not record a check of the backup target");
@@ -104,15 +111,55 @@ impl TargetWatcher {
         let others = target.recent_writers(cluster, own, now).await?.into_iter();
         note.findings.other_writers = others.filter(|one| one.wrote_at > alone_since).map(|one| one.folder).collect();
 
-        let stored = target.place_of(&own.folder).list(Some(cluster)).await?;
-        let last = row.progress.last.as_ref().map(|last| &last.name);
-        let missing = last.filter(|name| stored.iter().all(|backup| backup.name != **name));
+        let place = target.place_of(&own.folder);
+        let stored = BTreeSet::from_iter(place.list(Some(cluster)).await?.into_iter().map(|backup| backup.name));
+        let lost_last = row.progress.last.as_ref().map(|last| &last.name).filter(|name| !stored.contains(*name));
         let has_recovered = !is_usable(&row.check.findings) && note.findings.unshared.is_empty();
-        if note.files_at.is_some() || missing.is_some() || has_recovered {
+        if note.files_at.is_some() || lost_last.is_some() || has_recovered {
             note.losses = copier.changed_losses(state, &target, url).await?;
-            note.findings.missing_backup = missing.cloned();
+            let mut missing = self.lost_backups(row, &stored).await?;
+            missing.extend(lost_last.cloned());
+            let of_latest = self.lost_of_latest(state, row, &latest::folder(&place, cluster)).await?;
+            note.findings.set_missing(&Vec::from_iter(missing.into_iter().chain(of_latest)));
             note.files_at = Some(now);
         }
         Ok(())
+    }
+
+    /// The scheduled backups that are not among `stored`. They cannot be made again, so each is reported once.
+    async fn lost_backups(&self, row: &BackupsRow, stored: &BTreeSet<String>) -> Result<BTreeSet<String>, TargetError> {
+        // Retention may have removed some during the check.
+        let still_kept = self.0.feed.look(|state| state.backups().map(|row| row.kept.clone())).unwrap_or_default();
+        let lost = &(&row.kept & &still_kept) - stored;
+        if !lost.is_empty() {
+            let note = NoteKeptBackups { url: row.target.url.clone(), added: BTreeSet::new(), removed: lost.clone() };
+            self.0.commit(note).await.map_err(|error| TargetError::local(&error))?;
+        }
+        Ok(lost)
+    }
+
+    /// Names what is gone of the latest state and its builds. They no longer count until the leader has stored them again.
+    async fn lost_of_latest(
+        &self,
+        state: &State,
+        row: &BackupsRow,
+        latest: &Target,
+    ) -> Result<Vec<String>, TargetError> {
+        let Some(mut stored) = row.stored.clone() else { return Ok(Vec::new()) };
+        let (has_state, bundles) = (!latest.list(None).await?.is_empty(), Bundles::digests(latest).await?);
+        // The bundles of releases that were removed during the check are gone on purpose.
+        let wanted: BTreeSet<_> = self.0.feed.look(State::kept_blobs);
+        let lacking =
+            readiness::stored_bundles(state).filter(|(_, one)| wanted.contains(one) && !bundles.contains(one));
+        let mut lost = Vec::from_iter((!has_state).then(|| "the latest state".to_owned()));
+        for app in BTreeSet::from_iter(lacking.map(|(app, _)| app)) {
+            stored.builds.insert(app.clone(), None);
+            lost.push(format!("the build of {app}"));
+        }
+        if !lost.is_empty() {
+            let note = NoteStoredState { since: row.progress.since, stored: has_state.then_some(stored) };
+            self.0.commit(note).await.map_err(|error| TargetError::local(&error))?;
+        }
+        Ok(lost)
     }
 }

@@ -213,7 +213,7 @@ impl Copier {
                 let id =
                     self.advance(app, ArchiveStep::BeginSeries { history: history.id, place: place.clone() }).await?;
                 let writer = state.backup_writer().folder.clone();
-                ChunkSeries { id: *own.insert(id), place, start: number, end: number, writer }
+                ChunkSeries { id: *own.insert(id), place, start: number, end: number, writer, follows: history.until }
             }
         };
         let (location, chunk) =

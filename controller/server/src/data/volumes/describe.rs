@@ -2,7 +2,8 @@
 
 use pontoon_api::data::volumes::{AppData, RunningTask, Volume};
 use pontoon_core::State;
-use pontoon_model::{AppName, Copies, Timestamp, VolumeAction, VolumeTask, VolumesRow};
+use pontoon_core::data::restorable;
+use pontoon_model::{AppName, Copies, Timestamp, VolumeAction, VolumeSnapshot, VolumeTask, VolumesRow};
 use pontoon_proto::ReportedUsage;
 
 use crate::rest::Api;
@@ -20,7 +21,7 @@ pub(crate) async fn all(api: &Api, state: &State) -> Vec<Volume> {
 pub(crate) fn volumes(state: &State, row: &VolumesRow, usage: &[ReportedUsage]) -> Vec<Volume> {
     let volume = |(name, volume): (&String, &pontoon_model::Volume)| {
         let settings = state.releases_with_volumes(&row.app).find_map(|release| release.settings.volumes.get(name));
-        let mut snapshots = state.copies_of(&row.app).into_iter().flat_map(|copies| &copies.snapshots);
+        let mut snapshots = usable_snapshots(state, &row.app);
         Volume {
             app: row.app.clone(),
             name: name.clone(),
@@ -37,11 +38,16 @@ pub(crate) fn volumes(state: &State, row: &VolumesRow, usage: &[ReportedUsage]) 
 }
 
 pub(crate) fn last_snapshot(state: &State, app: &AppName) -> Option<Timestamp> {
-    Some(state.copies_of(app)?.snapshots.last()?.at)
+    Some(usable_snapshots(state, app).next_back()?.at)
+}
+
+fn usable_snapshots<'a>(state: &'a State, app: &AppName) -> impl DoubleEndedIterator<Item = &'a VolumeSnapshot> {
+    let all = state.copies_of(app).into_iter().flat_map(|copies| &copies.snapshots);
+    all.filter(|one| one.is_intact() && restorable::obstacle(state, &one.location.place).is_none())
 }
 
 pub(crate) fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData {
-    let copies = state.copies_of(app).cloned().unwrap_or_default();
+    let copies = restorable::copies(state, app);
     // Times are given in whole seconds. Without the WAL after it, a base backup can only be restored as it is.
     let has_loss = |number| copies.snapshot(number).is_some_and(|snapshot| snapshot.loss.is_some());
     let restorable =
@@ -63,6 +69,7 @@ pub(crate) fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData 
         task,
         ended,
         restorable,
+        out_of_reach: restorable::obstacles(state, app),
         went_back: state.older_volumes(app).is_some(),
         archive_error: archive.error,
         replica: crate::data::volumes::replica::describe(state, app),

@@ -198,7 +198,14 @@ mod tests {
     #[test]
     fn a_hole_in_the_wal_matters_only_to_base_backups_before_it() {
         let place = stored("").place;
-        let series = |id, start, end| ChunkSeries { id, place: place.clone(), start, end, writer: String::new() };
+        let series = |id, start, end| ChunkSeries {
+            id,
+            place: place.clone(),
+            start,
+            end,
+            writer: String::new(),
+            follows: Timestamp(0),
+        };
         let mut copies = Copies::default();
         copies.archive.histories.push(WalHistory {
             id: 1,

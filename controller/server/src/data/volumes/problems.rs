@@ -5,10 +5,11 @@ use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
-use pontoon_core::data::{recovery, volume_replica, volumes};
+use pontoon_core::data::{recovery, restorable, volume_replica, volumes};
 use pontoon_kit::clock;
 use pontoon_model::{
-    App, AppName, Failover, HostState, Leftover, Loss, Place, Replica, Takeover, Timestamp, VolumeAction, VolumesRow,
+    App, AppName, Failover, HostState, Leftover, Loss, Place, Replica, Takeover, Timestamp, VolumeAction,
+    VolumeSnapshot, VolumesRow,
 };
 
 use crate::data::services;
@@ -116,7 +117,9 @@ fn snapshot_damaged(state: &State, app: &AppName) -> Option<Problem> {
 pub(crate) fn snapshot_missing(state: &State, app: &AppName) -> Option<Problem> {
     let snapshots = &state.copies_of(app)?.snapshots;
     let mut recent = snapshots.iter().rev().take(volumes::schedule(state, app).keep as usize + 1);
-    let newest = recent.find(|snapshot| snapshot.loss.is_some())?;
+    // No check could find the files of a former target again.
+    let is_within_reach = |snapshot: &VolumeSnapshot| restorable::obstacle(state, &snapshot.location.place).is_none();
+    let newest = recent.find(|snapshot| snapshot.loss.is_some() && is_within_reach(snapshot))?;
     let place = newest.location.place.describe();
     let what = match newest.loss? {
         Loss::Files => {
@@ -190,9 +193,10 @@ fn writes_lost(leftovers: &[Leftover], app: &AppName) -> Option<Problem> {
     Some(Problem::of_app(Warning, Kind::WritesLost, app, message).next_step(step))
 }
 
+/// With a backup target, the problems of a rescue take its place.
 fn no_remote_snapshot(state: &State, row: &VolumesRow) -> Option<Problem> {
     let VolumesRow { app, host, .. } = row;
-    volumes::has_only_local_snapshots(state, row).then(|| {
+    (state.backups().is_none() && volumes::has_only_local_snapshots(state, row)).then(|| {
         let message =
             format!("it has no snapshot outside {host}, where its volumes are, so losing that host loses its data");
         let step = match volumes::is_apart(state, row, &volumes::snapshot_place(state, row)) {

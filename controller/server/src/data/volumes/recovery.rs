@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use pontoon_core::data::wal_archive;
+use pontoon_core::data::{restorable, wal_archive};
 use pontoon_model::{
     AppName, BaseBackup, BaseReason, Copies, Loss, RecoveryTarget, Servo, Timestamp, VolumeSnapshot, WalStart,
 };
@@ -72,7 +72,14 @@ impl Copier {
             RecoveryTarget::Latest => self.try_to_archive(app).await,
         }
         let state = self.feed.snapshot();
-        let history = state.copies_of(app).and_then(|copies| copies.archive.history(start.history)).ok_or_else(gone)?;
+        let copies = state.copies_of(app).ok_or_else(gone)?;
+        let mut history = copies.archive.history(start.history).ok_or_else(gone)?.clone();
+        if let Some(series) = restorable::unreadable_wal(&state, copies, base)
+            && time.is_some_and(|time| time <= series.follows.max(base.base.map_or(base.at, |base| base.finished_at)))
+        {
+            history.next_chunk = series.start;
+        }
+        let history = &history;
         let time_text = time.map(|time| jiff::Timestamp::from_millisecond(time.0.cast_signed())).transpose();
         let time_text = time_text.map_err(io::Error::other)?.map(|time| time.strftime("%F %T%.3f+00").to_string());
         let chunks = match base.loss {
