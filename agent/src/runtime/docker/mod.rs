@@ -76,6 +76,13 @@ pub struct DockerSettings {
     pub blocks_metadata: bool,
 }
 
+impl DockerSettings {
+    /// On the disk, since a container needs its gate again after a reboot.
+    fn start_gates(&self) -> PathBuf {
+        self.init.with_file_name("start-gates")
+    }
+}
+
 pub struct DockerRuntime {
     engine: Docker,
     settings: Arc<DockerSettings>,

@@ -11,7 +11,6 @@ use pontoon_model::{Confinement, HostAccess};
 
 use super::host_access::HOST_NETWORK;
 use crate::runtime::docker::DockerSettings;
-use crate::runtime::docker::servos::gate;
 use crate::runtime::docker::storage::{caches, files};
 
 /// What one container may have of its host.
@@ -27,7 +26,7 @@ pub(in crate::runtime::docker) struct Allowance {
 
 impl Allowance {
     pub(in crate::runtime::docker) fn of_servo(settings: &DockerSettings, granted: &HostAccess) -> Self {
-        let own = [&settings.volumes, &settings.mounts, &settings.init, &gate::folder(settings)];
+        let own = [&settings.volumes, &settings.mounts, &settings.init, &settings.start_gates()];
         let paths = own.into_iter().cloned().chain(files::folder(settings).ok()).collect();
         Self { paths, volumes: None, granted: granted.clone() }
     }

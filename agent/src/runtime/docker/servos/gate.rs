@@ -32,15 +32,10 @@ fn made_from(launch: &Launch) -> (ServoSpec, Option<u16>) {
     (ServoSpec { replaces: None, ..launch.spec.clone() }, launch.port)
 }
 
-/// On the disk, since a container needs its gate again after a reboot.
-pub(in crate::runtime::docker) fn folder(settings: &DockerSettings) -> PathBuf {
-    settings.init.with_file_name("start-gates")
-}
-
 /// The containers of version 1.1 keep the gate that they have mounted. On other hosts, `gates` is a file.
 fn path(settings: &DockerSettings, servo: ServoId) -> PathBuf {
     let former = settings.init.with_file_name("gates").join(servo.to_string());
-    if former.exists() { former } else { folder(settings).join(servo.to_string()) }
+    if former.exists() { former } else { settings.start_gates().join(servo.to_string()) }
 }
 
 impl DockerRuntime {
