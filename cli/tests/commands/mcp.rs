@@ -46,3 +46,22 @@ fn nothing_is_quoted_if_the_variables_cannot_be_read_for_another_reason_than_the
     let failed = findings((500, error("internal", "the key is not here yet")));
     assert!(failed["isError"] == true && !failed.to_string().contains(SECRET), "{failed}");
 }
+
+#[test]
+fn a_line_that_is_not_json_is_answered_and_the_session_goes_on() {
+    let folder = tempfile::tempdir().unwrap();
+    let controller = Controller::start(BTreeMap::new());
+    let mut server = command(folder.path(), &["mcp"], Some(&format!("http://{}", controller.address)));
+    let mut server = server.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let (mut input, output) = (server.stdin.take().unwrap(), BufReader::new(server.stdout.take().unwrap()));
+    let client = json!({ "name": "test", "version": "1" });
+    let hello = json!({ "protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": client });
+    let hello = json!({ "jsonrpc": "2.0", "id": 1, "method": "initialize", "params": hello });
+    writeln!(input, "{{\"jsonrpc\": \n\n{hello}").unwrap();
+    let answers = output.lines().take(2).map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+    let mut answers = answers.map(|answer| (answer["id"].clone(), answer["error"]["code"].clone()));
+    assert_eq!(answers.next(), Some((Value::Null, json!(-32700))));
+    assert_eq!(answers.next(), Some((json!(1), Value::Null)));
+    drop(input);
+    server.wait().unwrap();
+}

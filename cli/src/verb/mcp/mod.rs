@@ -4,17 +4,23 @@ mod answer;
 mod tools;
 
 use std::borrow::Cow;
+use std::io::{self, Write};
 use std::rc::Rc;
 
 use anyhow::Context;
+use bytes::Bytes;
+use futures_util::stream;
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock, Implementation, ListToolsResult,
     PaginatedRequestParams, ServerCapabilities, ServerConfig, Tool, ToolAnnotations,
 };
 use rmcp::service::RequestContext;
 use rmcp::{ErrorData, RoleServer, ServerHandler, ServiceExt};
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::task::LocalSet;
+use tokio_util::io::StreamReader;
 
 use crate::args::GlobalArgs;
 use crate::client::Client;
@@ -33,10 +39,34 @@ struct Server(Rc<Client>);
 pub fn run(global: &GlobalArgs) -> anyhow::Result<()> {
     block_on(LocalSet::new().run_until(async {
         let server = Server(Session::open(global.output, global.context.as_deref())?.client.into());
-        let serving = server.serve((tokio::io::stdin(), tokio::io::stdout())).await;
+        let serving = server.serve((json_lines(), tokio::io::stdout())).await;
         serving.context("no MCP client has connected; let your coding agent start this command")?.waiting().await?;
         Ok(())
     }))
+}
+
+/// Standard input, without the lines that are not JSON. The library ignores those, but JSON-RPC asks for an answer.
+fn json_lines() -> impl AsyncRead + Send + Unpin {
+    let lines = stream::try_unfold(BufReader::new(tokio::io::stdin()), |mut input| async move {
+        loop {
+            let mut line = Vec::new();
+            if input.read_until(b'\n', &mut line).await? == 0 {
+                return io::Result::Ok(None);
+            }
+            let text = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line).trim_ascii();
+            match serde_json::from_slice::<IgnoredAny>(text) {
+                Ok(_) => return Ok(Some((Bytes::from(line), input))),
+                Err(_) if text.is_empty() => {}
+                Err(error) => {
+                    let error = ErrorData::parse_error(format!("the message is not JSON: {error}"), None);
+                    let answer = json!({ "jsonrpc": "2.0", "id": null, "error": error });
+                    // In one write, which the library's own answers cannot interrupt.
+                    io::stdout().write_all(format!("{answer}\n").as_bytes())?;
+                }
+            }
+        }
+    });
+    StreamReader::new(Box::pin(lines))
 }
 
 impl ServerHandler for Server {
