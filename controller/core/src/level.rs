@@ -155,6 +155,9 @@ pub const TRASH: u32 = 6;
 /// From this level on apps move to renewed base images, and there is a maintenance window (decision 0055).
 pub const MAINTENANCE: u32 = 6;
 
+/// From this level on a domain moves between apps in one command, and an app can be built for a domain that it awaits.
+pub const DOMAIN_MOVES: u32 = 8;
+
 /// From this level on the balancers can be the name servers of the base domain (decision 0057).
 pub const ZONE: u32 = 6;
 

@@ -176,3 +176,49 @@ fn a_peer_is_in_the_edge_table_until_it_is_removed_or_unregisters() {
     world.apply(ApplyPlan { ops: vec![forget] }).unwrap();
     assert!(told(&world).is_empty(), "it is gone");
 }
+
+#[test]
+fn a_domain_moves_with_its_certificate_once_the_new_app_is_ready() {
+    let mut world = World::with_apps();
+    world.host("a", "a", MemoryBytes::mib(4096));
+    let (shop, blog): (AppName, AppName) = ("shop".parse().unwrap(), "blog".parse().unwrap());
+    let domain: Domain = "a.example".parse().unwrap();
+    world.apply(add("shop", "a.example")).unwrap();
+    let mut ordered = certificate(1);
+    ordered.certificate.origin = CertificateOrigin::Ordered;
+    world.apply(ordered).unwrap();
+    world.build(&shop).unwrap();
+    world.converge();
+    let take = MoveDomain { domain: domain.clone(), from: shop, to: blog.clone() };
+    refused(world.apply(take.clone()), RejectedKind::Conflict, "stays with shop");
+
+    world.apply(AwaitDomain { app: blog.clone(), domain: domain.clone() }).unwrap();
+    world.build(&blog).unwrap();
+    world.settle();
+    refused(world.apply(take.clone()), RejectedKind::Conflict, "stays with shop");
+    let servos = crate::common::assignment(&world.state, &"a".parse().unwrap()).servos;
+    let starting = servos.iter().find(|spec| spec.app == blog).unwrap();
+    assert_eq!(starting.env[ServoSpec::DOMAIN], "a.example");
+
+    world.converge();
+    world.apply(take.clone()).unwrap();
+    assert_eq!(world.state.edge().domain(&domain).unwrap().app, blog);
+    assert_eq!((world.state.edge().certificates().count(), &world.state.app(&blog).unwrap().awaited_host), (1, &None));
+    refused(world.apply(take), RejectedKind::NotFound, "shop has no domain");
+}
+
+#[test]
+fn the_domains_around_one_are_those_above_and_below_it() {
+    use pontoon_core::rules::domains::{is_within, zone};
+
+    let mut world = World::with_apps();
+    let all = ["a.org", "a.org/x", "*.a.org", "b.a.org", "*.b.a.org", "c.b.a.org", "ba.org", "a-b.org", "a.org.net"];
+    all.iter().for_each(|domain| drop(world.apply(add("shop", domain)).unwrap()));
+    let edge = world.state.edge();
+    for own in edge.domains().map(|row| &row.domain) {
+        let mut around = Vec::from_iter(edge.domains_around(own).map(|row| &row.domain));
+        around.sort();
+        let is_near = |other: &&Domain| is_within(zone(own), zone(other)) || is_within(zone(other), zone(own));
+        assert_eq!(around, Vec::from_iter(edge.domains().map(|row| &row.domain).filter(is_near)), "{own}");
+    }
+}

@@ -265,6 +265,8 @@ pub(crate) fn commands() -> Vec<Command> {
         SetTiming { heartbeat_ms: 250 }.into(),
         AddDomain::new(app.clone(), domain()).into(),
         RemoveDomain { app: app.clone(), domain: domain() }.into(),
+        MoveDomain { domain: domain(), from: app.clone(), to: name("shop") }.into(),
+        AwaitDomain { app: app.clone(), domain: domain() }.into(),
         SetTraffic { app: app.clone(), traffic: traffic(), after: Some(7) }.into(),
         PutCertificate { certificate: certificate() }.into(),
         RemoveCertificate { fingerprint: Digest([5; 32]) }.into(),
@@ -576,6 +578,7 @@ fn rows_with_ids(text: &mut Samples, deletion: Deletion) {
     };
     row(text, "App with ids", &app);
     row(text, "App with settings", &App { settings: store_settings().settings, ..App::new(name("web"), at) });
+    row(text, "App.awaited_host", &App { awaited_host: Some("example.org".into()), ..App::new(name("web"), at) });
     row(text, "AddDomain.near", &AddDomain { near: [id].into(), ..AddDomain::new(name("web"), domain()) });
     let (project, (services, variables, local_variables, copies, template)) = (name("team"), Default::default());
     let near = [id].into();

@@ -247,6 +247,8 @@ impl State {
             Command::NoteTokenUse(command) => self.note_token_use(command),
             Command::AddDomain(command) => self.add_domain(command),
             Command::RemoveDomain(command) => self.remove_domain(command),
+            Command::MoveDomain(command) => self.as_a_whole(|state| state.move_domain(command)),
+            Command::AwaitDomain(command) => self.await_domain(command),
             Command::SetTraffic(command) => self.set_traffic(command),
             Command::SetAccess(command) => self.set_access(command),
             Command::PutCertificate(command) => self.put_certificate(command),

@@ -118,6 +118,8 @@ commands! {
     SetTiming,
     AddDomain,
     RemoveDomain,
+    MoveDomain,
+    AwaitDomain,
     SetTraffic,
     PutCertificate,
     RemoveCertificate,

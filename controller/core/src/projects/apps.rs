@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pontoon_model::{App, AppName, ProjectName, Secret};
+use pontoon_model::{App, AppName, ProjectName, Quota, Secret};
 
 use super::commands::{AddToProject, ChangeProject, CreateProject, ProjectCopy};
 use crate::apps::lifecycle::check_env_name;
@@ -66,7 +66,9 @@ impl State {
         if !create {
             self.check_may_move(name, project)?;
         }
-        let before = self.usage_of(project);
+        // Counting it looks at every app.
+        let has_quota = self.project(project).is_some_and(|row| row.quota != Quota::default());
+        let before = has_quota.then(|| self.usage_of(project));
         if *create {
             self.create_app_in(project, name)?;
         } else if self.is_left_data(name) {
@@ -84,8 +86,12 @@ impl State {
         let follows = |row: &App| {
             Some(&row.name) == standby.as_ref() || row.preview_of.as_ref().is_some_and(|of| of.app == *name)
         };
-        let moved = self.apps().filter(|row| row.project != stored && (row.name == *name || follows(row)));
-        let moved = Vec::from_iter(moved.cloned());
+        let mut moved = Vec::new();
+        // Nothing follows a new app. Earlier levels looked all the same, and their logs must replay as they did.
+        if !create || self.feature_level() < crate::level::DOMAIN_MOVES {
+            let others = self.apps().filter(|row| row.project != stored);
+            moved.extend(others.filter(|row| row.name == *name || follows(row)).cloned());
+        }
         if !moved.is_empty() && self.feature_level() >= crate::level::WALLS {
             self.prepare_move(&app, &moved, project, *keep)?;
         }
@@ -102,7 +108,7 @@ impl State {
         if self.takes_shared_variables(&app) {
             self.follow_project(name, env, &[])?;
         }
-        self.check_quota(project, before, self.usage_of(project))
+        before.map_or(Ok(()), |before| self.check_quota(project, before, self.usage_of(project)))
     }
 
     /// Deploys the apps whose variables change with those of the project.

@@ -20,7 +20,7 @@ pub(super) fn check(change @ Change { before, after, .. }: &Change<'_>) -> Resul
 
 /// The refusal does not say whose the name is.
 pub(crate) fn check_free(state: &State, app: &AppName, domain: &Domain) -> Result<(), Rejected> {
-    // Without projects nothing can conflict, and there may be 100,000 domains to look through.
+    // Without projects nothing can conflict.
     if state.projects.is_empty() || neighbours(state, domain).all(|other| may_be_near(state, app, domain, other)) {
         return Ok(());
     }
@@ -65,7 +65,7 @@ pub(crate) fn neighbours<'a>(state: &'a State, domain: &'a Domain) -> impl Itera
     // The names in the base domain are for all projects, whoever has that or a name above it.
     let is_below = move |name, above| is_within(name, above) && !(is_within(name, base) && is_within(base, above));
     let is_near = move |other| other == own || is_below(own, other) || is_below(other, own);
-    state.edge.domains().filter(move |row| is_near(zone(&row.domain)))
+    state.edge.domains_around(domain).filter(move |row| is_near(zone(&row.domain)))
 }
 
 /// The projects with a name near this one, which a command must list to add it. Empty below the level that has ids.

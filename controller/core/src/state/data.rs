@@ -91,7 +91,7 @@ impl State {
         self.builds_of(app).filter(|build| build.settings.rebuilds.is_none()).max_by_key(|build| build.id)
     }
 
-    fn builds_of(&self, app: &AppName) -> impl Iterator<Item = &Arc<Build>> {
+    pub(crate) fn builds_of(&self, app: &AppName) -> impl Iterator<Item = &Arc<Build>> {
         let builds = self.unsettled.builds.iter().copied().chain(self.unsettled.ended_builds(app));
         builds.filter_map(|id| self.build(id)).filter(move |build| build.app == *app)
     }

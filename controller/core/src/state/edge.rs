@@ -21,6 +21,8 @@ pub struct Edge {
     pub(crate) domains: OrdMap<Domain, Arc<DomainRow>>,
     /// Index of `domains` by app; [`Edge::violations`] checks it.
     pub(crate) domains_by_app: OrdMap<AppName, OrdSet<Domain>>,
+    /// Index of `domains` by [`zone_key`], so that the names below one are next to each other.
+    pub(crate) domains_by_zone: OrdMap<String, Arc<DomainRow>>,
     /// Only of apps whose settings differ from the defaults.
     pub(crate) traffic: OrdMap<AppName, Arc<TrafficRow>>,
     /// Only of apps that have access settings.
@@ -66,17 +68,31 @@ impl Edge {
     pub(crate) fn put_domain(&mut self, row: Arc<DomainRow>) {
         self.remove_domain_and_index(&row.domain);
         self.domains_by_app.entry(row.app.clone()).or_default().insert(row.domain.clone());
+        self.domains_by_zone.insert(zone_key(&row.domain), row.clone());
         self.domains.insert(row.domain.clone(), row);
     }
 
     pub(crate) fn remove_domain_and_index(&mut self, domain: &Domain) {
         let Some(row) = self.domains.remove(domain) else { return };
+        self.domains_by_zone.remove(&zone_key(domain));
         if let Some(own) = self.domains_by_app.get_mut(&row.app) {
             own.remove(domain);
             if own.is_empty() {
                 self.domains_by_app.remove(&row.app);
             }
         }
+    }
+
+    /// The domains with the same host name, or one above or below it. A wildcard counts as the name after its `*.`.
+    pub fn domains_around(&self, domain: &Domain) -> impl Iterator<Item = &Arc<DomainRow>> + use<'_> {
+        let own = reversed_zone(domain);
+        let above = own.match_indices('.').filter(|(at, _)| at + 1 < own.len());
+        let mut prefixes = Vec::from_iter(above.map(|(at, _)| format!("{} ", &own[..=at])));
+        prefixes.push(own);
+        prefixes.into_iter().flat_map(|prefix| {
+            let from = self.domains_by_zone.range(prefix.clone()..);
+            from.take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, row)| row)
+        })
     }
 
     pub fn domain(&self, domain: &Domain) -> Option<&Arc<DomainRow>> {
@@ -208,6 +224,10 @@ impl Edge {
         if scanned != self.domains_by_app {
             found.push(format!("domains by app are {:?}, and the rows say {scanned:?}", self.domains_by_app));
         }
+        let is_indexed = |row: &Arc<DomainRow>| self.domains_by_zone.get(&zone_key(&row.domain)) == Some(row);
+        if self.domains_by_zone.len() != self.domains.len() || !self.domains.values().all(is_indexed) {
+            found.push(format!("domains by zone are {:?}, which differs from the rows", self.domains_by_zone));
+        }
         let served = |host: &String| self.serves(host);
         let of_nobody = self.challenges.keys().filter(|host| !served(host));
         found.extend(of_nobody.map(|host| format!("there is a challenge for {host}, which no app has")));
@@ -253,4 +273,13 @@ impl Edge {
         found.extend(stray.map(|row| format!("peer {}: there is no such balancer in site {}", row.name, row.site)));
         found
     }
+}
+
+/// `org.example.` for `example.org` and `*.example.org`.
+fn reversed_zone(domain: &Domain) -> String {
+    domain.host().trim_start_matches("*.").rsplit('.').flat_map(|label| [label, "."]).collect()
+}
+
+fn zone_key(domain: &Domain) -> String {
+    format!("{} {domain}", reversed_zone(domain))
 }

@@ -32,6 +32,23 @@ pub struct RemoveDomain {
     pub domain: Domain,
 }
 
+/// Gives a domain to another app of the same project, with its certificate. Refused if that would cause an outage.
+#[wire(kind = 121, level = 8)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveDomain {
+    pub domain: Domain,
+    pub from: AppName,
+    pub to: AppName,
+}
+
+/// Has an app built and started for a domain that it gets later. It gets no requests for it yet.
+#[wire(kind = 122, level = 8)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AwaitDomain {
+    pub app: AppName,
+    pub domain: Domain,
+}
+
 /// Replaces the traffic settings of an app.
 #[wire(kind = 172, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -84,6 +84,7 @@ impl State {
         }
         let row = DomainRow { domain: domain.clone(), app: app.clone(), added_at: self.header.time };
         self.put_domain_row(row);
+        self.end_wait_for(app, domain);
         Ok(Reply::Done)
     }
 

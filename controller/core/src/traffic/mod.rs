@@ -4,6 +4,7 @@ mod acme;
 pub mod certificates;
 pub(crate) mod commands;
 mod dns_failover;
+mod domain_moves;
 pub mod edge;
 pub mod ports;
 mod zone;

@@ -102,6 +102,7 @@ impl<'a> AppTables<'a> {
             zone: _,
             // Not stored.
             domains_by_app: _,
+            domains_by_zone: _,
         } = &**edge;
         Self {
             releases,

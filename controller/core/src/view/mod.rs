@@ -305,7 +305,8 @@ fn previous_bundle(state: &State, build: &Build) -> Option<pontoon_model::BlobRe
 /// A host name at which users reach an app: preferably one of its own domains, else the default host name.
 fn own_host(state: &State, app: &AppName) -> String {
     let own = state.edge().domains_of(app).map(|row| &row.domain).find(|domain| domain.wildcard().is_none());
-    own.map_or_else(|| default_host_of(state, app), |domain| domain.host().to_owned())
+    let awaited = || state.app(app)?.awaited_host.clone();
+    own.map(|domain| domain.host().to_owned()).or_else(awaited).unwrap_or_else(|| default_host_of(state, app))
 }
 
 pub fn route_table(state: &State) -> RouteTable {

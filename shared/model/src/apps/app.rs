@@ -71,6 +71,9 @@ pub struct App {
     pub managed_env: BTreeMap<String, ReleaseNumber>,
     #[since(7)]
     pub settings: crate::StoredSettings,
+    /// The host name of a domain that it gets once it is ready. Until then, its builds and servos take that for theirs.
+    #[since(8)]
+    pub awaited_host: Option<String>,
     /// The ids of the findings that people do not want to see.
     #[since(7)]
     pub dismissed: BTreeSet<String>,
@@ -108,6 +111,7 @@ impl App {
             managed_env: BTreeMap::new(),
             dismissed: BTreeSet::new(),
             settings: BTreeMap::new(),
+            awaited_host: None,
             #[cfg(feature = "next-level")]
             note: String::new(),
         }

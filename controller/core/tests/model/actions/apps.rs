@@ -61,6 +61,13 @@ pub fn remove_domain(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
     cluster.request(format!("domain remove {domain} --app {app}"), RemoveDomain { app, domain })
 }
 
+pub fn move_domain(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let DomainRow { app: from, domain, .. } = DomainRow::clone(dice.recent(cluster.state.edge().domains())?);
+    let to = app_where(cluster, dice, |_, other| *other != from)?;
+    cluster.send(AwaitDomain { app: to.clone(), domain: domain.clone() });
+    cluster.request(format!("move {domain} from {from} to {to}"), MoveDomain { domain, from, to })
+}
+
 pub fn link(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
     let app = app_where(cluster, dice, is_plain)?;
     let to = app_where(cluster, dice, |_, other| *other != app)?;

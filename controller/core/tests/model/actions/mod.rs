@@ -61,7 +61,7 @@ pub const THEMES: &[Theme] = themes! {
         restore restore_project restore_project prune move_app;
     // Domains.
     create_project new_app create_project new_app move_app => add_domain add_domain add_domain remove_domain move_app
-        remove_app restore;
+        remove_app restore new_app move_domain move_domain;
     // The walls between projects.
     create_project create_project new_app new_app => new_app create_database attach add_domain link link move_app
         remove_app remove_app restore restore share_variable set_quota scale roll_back configure_app;
