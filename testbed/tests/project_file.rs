@@ -91,6 +91,41 @@ fn a_setting_that_has_failed_to_deploy_still_differs() -> Result<()> {
 }
 
 #[test]
+fn a_domain_is_served_throughout_a_failed_move_a_rename_and_the_way_back() -> Result<()> {
+    let (cluster, folder) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
+    let (cluster, folder) = (&cluster, folder.path());
+    for name in ["old", "new"] {
+        let start = format!("web: echo {name} $PONTOON_DOMAIN >index.html; exec python3 -m http.server $PORT\n");
+        app::write(folder, name, &[("Procfile", &start)])?;
+    }
+    app::write(folder, "broken", &[("Procfile", "web: false\n")])?;
+    let apply = |name: &str| {
+        let app = format!("[apps.{name}]\nsource = \"{name}\"\ndomains = [\"{DOMAIN}\"]\n");
+        fs::write(folder.join(FILE), format!("project = \"shop\"\n{app}"))?;
+        run(cluster, folder, "project apply --prune")
+    };
+    apply("old")?.ok()?;
+    cluster.until_serves(DOMAIN, "old")?;
+    std::thread::scope(|scope| {
+        let moving = scope.spawn(|| {
+            apply("broken")?.failed(1)?;
+            for name in ["old", "new", "old"] {
+                apply(name)?.ok()?;
+                cluster.until_serves(DOMAIN, &format!("{name} {DOMAIN}"))?;
+            }
+            anyhow::Ok(())
+        });
+        let mut failures = Vec::new();
+        while !moving.is_finished() {
+            failures.extend(Some(cluster.get(0, DOMAIN, "/")?).filter(|(status, _)| *status != 200));
+        }
+        moving.join().expect("it does not panic")?;
+        ensure!(failures.is_empty(), "{failures:?}");
+        Ok(())
+    })
+}
+
+#[test]
 fn an_exported_project_runs_on_another_cluster_and_as_staging() -> Result<()> {
     if !skip::root_or_skip("a project's file") {
         return Ok(());

@@ -13,6 +13,7 @@ use reqwest::Response;
 use serde::de::DeserializeOwned;
 
 use super::{ByteStream, Client, ClientError, EventStream, INDEX_HEADER, LineStream, OnSent, Outgoing, Upload, broken};
+use crate::pack::Packed;
 
 /// A whole response.
 struct Received {
@@ -53,7 +54,21 @@ impl Client {
         size: u64,
         on_sent: OnSent,
     ) -> Result<T, ClientError> {
-        let upload = Some(Upload { path: archive.to_owned(), size, on_sent });
+        let upload = Some(Upload { head: Bytes::new(), paths: vec![archive.to_owned()], size, on_sent });
+        let outgoing = Outgoing { upload, ..Outgoing::new(call.into_request()) };
+        self.fetch(&outgoing).await?.parse(&outgoing)
+    }
+
+    /// Sends a call whose body is `head`, followed by archives.
+    pub(crate) async fn upload_after<T: DeserializeOwned>(
+        &self,
+        call: Call<T>,
+        head: Bytes,
+        archives: &[Packed],
+    ) -> Result<T, ClientError> {
+        let size = head.len() as u64 + archives.iter().map(|archive| archive.size).sum::<u64>();
+        let paths = archives.iter().map(|archive| archive.file.path().to_owned()).collect();
+        let upload = Some(Upload { head, paths, size, on_sent: std::sync::Arc::new(drop) });
         let outgoing = Outgoing { upload, ..Outgoing::new(call.into_request()) };
         self.fetch(&outgoing).await?.parse(&outgoing)
     }

@@ -11,7 +11,7 @@ mod terminal;
 pub(crate) mod tls;
 mod tunnel;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{Stream, StreamExt, TryStreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use pontoon_api::builds::source::DOWNLOAD_TIMEOUT;
 use pontoon_api::endpoint::client::Request;
 use pontoon_api::machines::early_raise::{self, RAISED_HEADER};
@@ -99,9 +99,11 @@ struct Outgoing {
     websocket: Option<String>,
 }
 
-/// A file as the body of a request.
+/// Files as the body of a request.
 struct Upload {
-    path: PathBuf,
+    /// It is sent before them.
+    head: Bytes,
+    paths: Vec<PathBuf>,
     size: u64,
     on_sent: OnSent,
 }
@@ -134,6 +136,7 @@ impl Outgoing {
                 | Endpoint::DisconnectGit
                 | Endpoint::SetPreviews
                 | Endpoint::DeployProject
+                | Endpoint::DryRunProject
                 | Endpoint::DeployTemplate
                 | Endpoint::PutTemplateSource
                 | Endpoint::SearchTemplates
@@ -335,11 +338,11 @@ impl Client {
         if let Some(json) = sent.body() {
             request = request.header("Content-Type", "application/json").body(json.to_vec());
         }
-        if let Some(Upload { path, size, on_sent }) = &call.upload {
+        if let Some(upload) = &call.upload {
             request = request
                 .header("Content-Type", "application/gzip")
-                .header("Content-Length", *size)
-                .body(archive_body(path, on_sent.clone()).await?);
+                .header("Content-Length", upload.size)
+                .body(upload_body(upload).await?);
         }
         let timeout = call.timeout();
         // For a streamed response the timeout covers only the headers.
@@ -381,12 +384,17 @@ fn broken(error: &reqwest::Error) -> ClientError {
     ClientError::Broken { reason: error::innermost(error) }
 }
 
-/// Streams the file; `on_sent` is called with the number of bytes so far.
-async fn archive_body(path: &Path, on_sent: OnSent) -> Result<reqwest::Body, ClientError> {
-    let file =
-        tokio::fs::File::open(path).await.map_err(|source| ClientError::Archive { path: path.to_owned(), source })?;
-    let mut done = 0;
-    let parts = ReaderStream::with_capacity(file, 64 * 1024).inspect_ok(move |part| {
+/// Streams the files; `on_sent` is called with the number of bytes so far.
+async fn upload_body(Upload { head, paths, on_sent, .. }: &Upload) -> Result<reqwest::Body, ClientError> {
+    let mut files = Vec::new();
+    for path in paths {
+        let file = tokio::fs::File::open(path).await;
+        let file = file.map_err(|source| ClientError::Archive { path: path.clone(), source })?;
+        files.push(ReaderStream::with_capacity(file, 64 * 1024));
+    }
+    let (mut done, on_sent) = (0, on_sent.clone());
+    let head = stream::iter((!head.is_empty()).then(|| Ok(head.clone())));
+    let parts = head.chain(stream::iter(files).flatten()).inspect_ok(move |part| {
         done += part.len() as u64;
         on_sent(done);
     });

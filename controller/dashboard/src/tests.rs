@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use pontoon_api::Endpoint::{self, *};
 
-const UNUSED: [(&[Endpoint], &str); 18] = [
+const UNUSED: [(&[Endpoint], &str); 19] = [
     (&[ProtectApp], "the former spelling of a lock"),
     (&[SetCloudflare, EndCloudflare], "set once for an apex domain; a failure shows as a problem"),
     (
@@ -16,6 +16,7 @@ const UNUSED: [(&[Endpoint], &str); 18] = [
     (&[BeginPush, Push, Pull, GitEvent], "git and forges call these"),
     (&[ReportMetrics, ShowMetrics, LoadProgram], "apps, Prometheus and new machines call these"),
     (&[ChangeManyLabels, DownloadSource], "for scripts; a person changes one app, and uploads or names a repository"),
+    (&[DryRunProject, MoveDomain, AwaitDomain], "steps of applying a project's file, which lies on the client"),
     (&[SetGitSource], "it configures `git push`, which is set up in a terminal"),
     (
         &[ListRoutes, ListMachines, ShowLabels],

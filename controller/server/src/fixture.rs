@@ -123,7 +123,7 @@ impl Fixture {
             name,
             token: Some(TokenHash::of(TOKEN)),
             uses: TokenUses::default(),
-            failures: Failures::default(),
+            failures: Failures::default().into(),
             audit: AuditLog::open(folder.path(), "a".parse().unwrap()).unwrap(),
             cluster: Cluster::new(&consensus, sealing, connected.clone()),
             leadership: consensus.leadership(),

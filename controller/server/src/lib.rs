@@ -21,6 +21,7 @@ mod causes;
 mod certificate_chain;
 pub mod config;
 pub mod data;
+mod dry_run;
 mod error;
 #[cfg(test)]
 mod fixture;

@@ -663,7 +663,7 @@ impl Parts {
             token: self.token,
             uses: self.uses.clone(),
             network: self.network.clone(),
-            failures: Failures::default(),
+            failures: Failures::default().into(),
             audit: self.audit.clone(),
             connected: self.connected.clone(),
             requests: self.requests.clone(),

@@ -11,6 +11,7 @@ pub mod apps;
 pub mod builds;
 mod changed;
 pub mod data;
+pub mod dry_run;
 pub mod endpoint;
 pub mod error;
 pub mod escaped;

@@ -25,5 +25,7 @@ pub struct Git;
 
 /// A request body: an archive of a source.
 pub struct Archive;
+/// A request body: a [`DryRun`](crate::dry_run::DryRun) as one line of JSON, followed by the archives of its deploys.
+pub struct Changes;
 /// A request body: what the host of a repository sends after a push.
 pub struct PushEvent;

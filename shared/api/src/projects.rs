@@ -44,6 +44,9 @@ pub struct Project {
 pub struct ProjectService {
     pub name: String,
     pub app: AppName,
+    /// Whether it is a service of the project's compose file or template, also one that has never run.
+    #[serde(default)]
+    pub composed: bool,
     /// Its image, or what it is built from.
     pub image: Option<String>,
     pub live: Option<ReleaseNumber>,

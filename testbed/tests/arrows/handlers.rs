@@ -1,4 +1,6 @@
 //! Only the router names a handler. Anything else that called one would skip the check of its scope.
+//!
+//! The dry run of a project makes that check itself, and its handlers change only a copy of the state.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +34,7 @@ fn violations(files: &[(String, String)]) -> Vec<String> {
             found.push(format!("router/mod.rs:{line}: name the handler by the module that defines it"));
         }
     }
-    for (file, text) in files.iter().filter(|(file, _)| !file.starts_with("router/")) {
+    for (file, text) in files.iter().filter(|(file, _)| !file.starts_with("router/") && file != "dry_run/requests.rs") {
         for used in named(text, &module(file)).iter().filter(|used| handlers.contains(&used.path)) {
             found.push(format!("{file}:{}: {} is a handler", used.line, used.path.join("::")));
         }

@@ -17,7 +17,7 @@ const SERVER: &[&[&str]] = &[
     &["machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync", "observability"],
     &["operations"],
     // What wires them.
-    &["peer_service", "router", "node", "fixture"],
+    &["dry_run", "peer_service", "router", "node", "fixture"],
 ];
 
 /// The modules of `cli`, lowest first.
@@ -55,7 +55,7 @@ const API: &[&[&str]] = &[
     &["access", "accounts", "machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync"],
     &["observability", "operations"],
     // What joins them.
-    &["manifest", "list", "query", "endpoint"],
+    &["dry_run", "manifest", "list", "query", "endpoint"],
 ];
 
 /// The modules of `agent`, lowest first.

@@ -183,8 +183,8 @@ async fn logs(client: &Client, app: &AppName, lines: Option<u32>, build: Option<
 
 async fn plan(client: &Client, file: Option<PathBuf>, project: Option<ProjectName>) -> anyhow::Result<Value> {
     let file = within_directory(&file.unwrap_or_else(|| projects::file::NAME.into()))?;
-    let args = FileArgs { file, project, secrets: None, no_domains: false, prune: false };
-    Ok(serde_json::to_value(projects::plan(client, &args).await?)?)
+    let args = FileArgs { file, project, secrets: None, no_domains: false, prune: false, share: Vec::new() };
+    Ok(serde_json::to_value(projects::plan(client, &args, &|path| within_directory(path).map(drop)).await?)?)
 }
 
 async fn deploy(client: &Client, app: &AppName, folder: Option<PathBuf>) -> anyhow::Result<Value> {

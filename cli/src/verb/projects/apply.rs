@@ -1,20 +1,20 @@
 //! `pontoon project apply`. It keeps no state: each run compares anew, so it continues after any interruption.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use pontoon_api::data::services::UpdateService;
+use pontoon_api::dry_run::AppChange;
 use pontoon_api::projects::{ChangeProject, NamedProject};
-use pontoon_api::query::{AppQuery, DomainQuery, OperationsQuery};
+use pontoon_api::query::{AppQuery, DomainQuery};
 use pontoon_api::states::{BuildState, OperationState};
-use pontoon_api::traffic::edge::AddDomain;
-use pontoon_api::{Build, Call, ChangeEnv, Changed, CreateApp, Endpoint, call};
-use pontoon_model::{DeploymentId, ProjectName};
+use pontoon_api::{Build, Call, ChangeEnv, Changed, CreateApp, call};
+use pontoon_model::{AppName, DeploymentId, ProcessName, ProjectName};
 
 use super::current::Current;
+use super::dry_run::{self, SiteLoss};
 use super::load::Wanted;
-use super::plan::{Action, Change, Phase, Plan, Problem};
+use super::plan::{Action, Change, Plan};
 use super::{FileArgs, compare};
 use crate::client::Client;
 use crate::progress::Progress;
@@ -25,6 +25,8 @@ use crate::{operation, output, wait};
 
 /// For the work that an earlier run, or somebody else, has begun.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// For the first web servo of an app that is to get a domain. An image may have to be fetched.
+const READY_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 const CONTINUES: &str = "the changes above are made or under way; the same command makes the others";
 const NOT_RESTARTED: &str = "these apps lack the new secrets; fix the cause, then run `pontoon restart` for each";
 
@@ -34,7 +36,8 @@ pub(super) async fn run(session: &Session, args: &FileArgs) -> anyhow::Result<()
     until_idle(session, &wanted).await?;
     let current = Current::read(client, project).await?;
     let mut plan = compare::plan(&wanted, &current);
-    check_rights(client, &wanted, &current, &mut plan).await?;
+    dry_run::complete(client, &wanted, &current, &mut plan, SiteLoss::Skipped).await?;
+    plan.problems.append(&mut plan.forbidden);
     plan.check()?;
     if plan.changes.is_empty() {
         return Ok(output::print(session.format, &plan, Plan::to_string)?);
@@ -78,47 +81,12 @@ async fn until_idle(session: &Session, wanted: &Wanted) -> anyhow::Result<()> {
     }
 }
 
-/// Who may create an app or the project may also change it.
-async fn check_rights(client: &Client, wanted: &Wanted, current: &Current, plan: &mut Plan) -> anyhow::Result<()> {
-    let mut needs = Vec::new();
-    for change in &plan.changes {
-        let existing = change.app.as_ref().filter(|app| current.projects.contains_key(*app));
-        let endpoint = change.action.endpoint();
-        let creates = matches!(endpoint, Endpoint::CreateApp | Endpoint::CreateService);
-        if existing.is_some()
-            || endpoint == Endpoint::CreateProject
-            || current.exists && (creates || change.app.is_none())
-        {
-            needs.push((existing.cloned(), endpoint, change.line, format!("you may not do this: {change}")));
-        }
-    }
-    for (name, _) in wanted.file.apps.iter().filter(|(_, app)| !app.secrets.is_empty()) {
-        if current.facts.get(name).is_some_and(|facts| facts.variables.is_none()) {
-            let what = format!("you may not check the secrets of {name}");
-            needs.push((Some(name.clone()), Endpoint::ShowEnv, wanted.line(Some(name), &["secrets"]), what));
-        }
-    }
-    let mut allowed = BTreeMap::new();
-    for (app, endpoint, line, what) in needs {
-        if !allowed.contains_key(&app) {
-            let project = Some(plan.project.clone()).filter(|_| app.is_none() && current.exists);
-            let query = OperationsQuery { app: app.clone(), project };
-            allowed.insert(app.clone(), client.send(call::show_operations(&query)).await?.allowed);
-        }
-        if !allowed[&app].contains(endpoint.name()) {
-            plan.problems
-                .push(Problem { line, message: format!("{what}; ask an admin for the right, or to apply it") });
-        }
-    }
-    Ok(())
-}
-
 async fn make(session: &Session, project: &ProjectName, changes: &[Change]) -> anyhow::Result<()> {
-    let are_joined =
-        |one: &Change, next: &Change| (one.phase, &one.app) == (Phase::Settings, &next.app) && next.phase == one.phase;
-    for group in changes.chunk_by(are_joined) {
+    for group in changes.chunk_by(Change::is_joined_with) {
         let failed = |change: &Change| {
-            format!("cannot apply \"{change}\"; `pontoon project plan` shows what is left, and apply continues")
+            format!(
+                "cannot apply \"{change}\"; `pontoon project plan` shows what is left; run `apply` again to continue"
+            )
         };
         let mut last = None;
         for change in group {
@@ -147,51 +115,83 @@ async fn make_one(session: &Session, project: &ProjectName, change: &Change) -> 
             let changed = client.send(call::change_project(project, &change)).await?;
             wait::restarts(client, &changed, NOT_RESTARTED).await?;
         }
-        (action, None) => bail!("{} is not a change of a project", action.endpoint().name()),
-        (Action::CreateApp, Some(app)) => {
+        (_, None) => bail!("it is not a change of a project"),
+        (Action::Deploy { source, manifest, .. }, Some(app)) => {
+            unattended::deploy(client, app, source, manifest.as_deref()).await?;
+        }
+        (Action::Request(request), Some(app)) => return send(session, project, app, request).await,
+    }
+    Ok(None)
+}
+
+async fn send(
+    session: &Session,
+    project: &ProjectName,
+    app: &AppName,
+    change: &AppChange,
+) -> anyhow::Result<Option<DeploymentId>> {
+    let client = &session.client;
+    match change {
+        AppChange::CreateApp => {
             client.send(call::create_app(&CreateApp { name: app.clone(), project: Some(project.clone()) })).await?;
             crate::verb::apps::app::inherited_data(client, app).await.iter().for_each(|note| output::note(note));
         }
-        (Action::CreateDatabase(service), Some(_)) => {
+        AppChange::CreateDatabase(service) => {
             let created = operation::accepted(client, client.send(call::create_service(service)).await).await?;
             operation::follow(client, operation::started(created.operation)?).await?;
         }
-        (Action::AddExtensions(extensions), Some(app)) => {
+        AppChange::AddExtensions(extensions) => {
             let update = UpdateService { extensions: extensions.clone(), ..UpdateService::default() };
             let build = client.send(call::update_service(app, &update)).await?;
             operation::follow(client, operation::started(build.operation)?).await?;
         }
-        (Action::Replicas(wanted), Some(app)) => output::note(&replicas::change(session, app, wanted).await?),
-        (Action::AddDomain(domain), Some(app)) => {
-            let added = client.send(call::add_domain(app, &AddDomain { domain: domain.to_string() })).await?;
-            let records = added.records.filter(|records| !records.is_empty());
+        AppChange::Replicas(wanted) => output::note(&replicas::change(session, app, wanted).await?),
+        AppChange::AddDomain(add) => {
+            let records = client.send(call::add_domain(app, add)).await?.records.filter(|records| !records.is_empty());
             records.iter().for_each(|records| output::note(&output::dns_records(records)));
         }
-        (Action::Settings(change), Some(app)) => {
-            follow(client, client.send(call::change_settings(app, change)).await?.build).await?
+        AppChange::MoveDomain(request) => {
+            until_web_is_ready(client, app).await?;
+            client.send(call::move_domain(app, request)).await?;
         }
-        (Action::Deploy { source, manifest }, Some(app)) => {
-            unattended::deploy(client, app, source, manifest.as_deref()).await?
+        AppChange::Settings(change) => {
+            follow(client, client.send(call::change_settings(app, change)).await?.build).await?;
         }
-        (Action::Connect(request), Some(app)) => git::connect_and_deploy(session, app, Some(request)).await?,
-        (Action::Sync, Some(app)) => git::connect_and_deploy(session, app, None).await?,
-        (Action::Disconnect, Some(app)) => drop(client.send(call::disconnect_git(app)).await?),
-        (Action::Scale(scale), Some(app)) => return start(client, call::set_scale(app, scale)).await,
-        (Action::Traffic(change), Some(app)) => return start(client, call::change_traffic(app, change)).await,
-        (Action::Access(change), Some(app)) => return start(client, call::change_access(app, change)).await,
-        (Action::RemoveDomain(domain), Some(app)) => {
-            return start(client, call::remove_domain(app, &DomainQuery { domain: domain.to_string() })).await;
+        AppChange::Deploy { .. } => bail!("a deploy needs its folder"),
+        AppChange::Connect(request) => git::connect_and_deploy(session, app, Some(request)).await?,
+        AppChange::Sync => git::connect_and_deploy(session, app, None).await?,
+        AppChange::Disconnect => drop(client.send(call::disconnect_git(app)).await?),
+        AppChange::Scale(scale) => return start(client, call::set_scale(app, scale)).await,
+        AppChange::Traffic(change) => return start(client, call::change_traffic(app, change)).await,
+        AppChange::Access(change) => return start(client, call::change_access(app, change)).await,
+        AppChange::AwaitDomain(domain) => return start(client, call::await_domain(app, domain)).await,
+        AppChange::RemoveDomain(domain) => {
+            return start(client, call::remove_domain(app, &DomainQuery { domain: domain.clone() })).await;
         }
-        (Action::Links(change), Some(app)) => return start(client, call::change_links(app, change)).await,
-        (Action::Secrets(set), Some(app)) => {
+        AppChange::Links(change) => return start(client, call::change_links(app, change)).await,
+        AppChange::Secrets(set) => {
             let change = ChangeEnv { set: set.clone(), unset: Vec::new(), stage: false };
             return start(client, call::change_env(app, &change)).await;
         }
-        (Action::PutJob(name, job), Some(app)) => return start(client, call::put_job(app, name, job)).await,
-        (Action::RemoveJob(name), Some(app)) => return start(client, call::remove_job(app, name)).await,
-        (Action::RemoveApp, Some(app)) => return start(client, call::destroy_app(app)).await,
+        AppChange::PutJob(name, job) => return start(client, call::put_job(app, name, job)).await,
+        AppChange::RemoveJob(name) => return start(client, call::remove_job(app, name)).await,
+        AppChange::RemoveApp => return start(client, call::destroy_app(app)).await,
     }
     Ok(None)
+}
+
+/// A new count of servos has no deployment to wait for. The cluster decides afterwards whether the domain may move.
+async fn until_web_is_ready(client: &Client, app: &AppName) -> anyhow::Result<()> {
+    let (shown, began) = (client.send(call::show_app(app)).await?, Instant::now());
+    let web = shown.scale.get(&ProcessName::web()).filter(|_| shown.live.is_some());
+    let is_wanted = web.is_some_and(|scale| scale.count > 0 || !scale.sites.is_empty());
+    while is_wanted && began.elapsed() < READY_TIMEOUT {
+        if client.send(call::list_servos(app)).await?.iter().any(|servo| servo.routed) {
+            break;
+        }
+        tokio::time::sleep(5 * wait::POLL).await;
+    }
+    Ok(())
 }
 
 /// Sends a change, without waiting for the deployment that it may start.

@@ -9,7 +9,7 @@ use pontoon_api::data::volumes::AppData;
 use pontoon_api::git_sync::GitStatus;
 use pontoon_api::query::AppQuery;
 use pontoon_api::states::CommitState;
-use pontoon_api::{AppScale, Host, call};
+use pontoon_api::{AppScale, call};
 use pontoon_model::git::preview_database;
 use pontoon_model::{
     AppName, Domain, Failover, Link, PostgresVersion, ProcessName, ProjectName, ServiceSettings, SettingKey,
@@ -29,13 +29,10 @@ pub(super) struct Current {
     pub(super) file: ProjectFile,
     /// Of each of the file's apps.
     pub(super) facts: BTreeMap<AppName, Facts>,
-    /// Of every app and database that the caller can see.
-    pub(super) projects: BTreeMap<AppName, ProjectName>,
-    pub(super) services: BTreeSet<AppName>,
+    /// Of every app that the caller can see.
     pub(super) domains: BTreeMap<Domain, AppName>,
-    /// Empty if the caller may not list them.
-    pub(super) hosts: Vec<Host>,
-    pub(super) has_pools: bool,
+    /// The host names of those domains, such as `example.org` and `*.example.org`.
+    pub(super) hosts: BTreeSet<String>,
     /// What the project has and no file can describe, in sentences.
     pub(super) left_out: Vec<String>,
 }
@@ -66,48 +63,39 @@ pub(super) struct Facts {
 impl Current {
     pub(super) fn without_project(project: &ProjectName) -> Self {
         let (secrets, databases, apps) = Default::default();
-        let (facts, projects, services, domains, hosts, left_out) = Default::default();
+        let (facts, domains, hosts, left_out) = Default::default();
         let file = ProjectFile { project: project.clone(), secrets, databases, apps };
-        Self { exists: false, file, facts, projects, services, domains, hosts, has_pools: false, left_out }
+        Self { exists: false, file, facts, domains, hosts, left_out }
     }
 
     pub(super) async fn read(client: &Client, project: &ProjectName) -> anyhow::Result<Self> {
-        let (projects, mut apps, services, data, domains, hosts, pools) = try_join!(
+        let (projects, mut apps, services, data, domains) = try_join!(
             client.send(call::list_projects().linearizable()),
             client.send(call::list_apps().linearizable()),
             client.send(call::list_services().linearizable()),
             unless_forbidden(client.send(call::list_data().linearizable())),
             client.send(call::list_domains(&AppQuery::default()).linearizable()),
-            unless_forbidden(client.send(call::list_hosts())),
-            unless_forbidden(client.send(call::list_pools())),
         )?;
-        let project_of = |app: &pontoon_api::App| app.project.clone().unwrap_or_else(ProjectName::of_other_apps);
-        let domains = domains.into_iter().map(|one| anyhow::Ok((one.domain.parse()?, one.app)));
-        let mut current = Self {
-            projects: apps.iter().map(|app| (app.name.clone(), project_of(app))).collect(),
-            services: services.iter().map(|service| service.name.clone()).collect(),
-            domains: domains.collect::<Result<_, _>>()?,
-            hosts: hosts.unwrap_or_default(),
-            has_pools: pools.is_some_and(|pools| !pools.is_empty()),
-            exists: *project == ProjectName::of_other_apps(),
-            ..Self::without_project(project)
-        };
-        apps.retain(|app| project_of(app) == *project);
+        let services = BTreeMap::from_iter(services.iter().map(|service| (&service.name, service)));
+        let mut current = Self { exists: *project == ProjectName::of_other_apps(), ..Self::without_project(project) };
+        apps.retain(|app| app.project.clone().unwrap_or_else(ProjectName::of_other_apps) == *project);
+        let own = BTreeSet::from_iter(apps.iter().map(|app| app.name.clone()));
         // A token for single apps does not see their project.
         current.exists |= !apps.is_empty();
         let mut shared = BTreeMap::new();
         if let Some(found) = projects.into_iter().find(|found| found.name == *project) {
-            for service in found.services.iter().filter(|service| service.image.is_some()) {
-                current.left_out.push(format!("{} is left out, since a compose file describes it", service.app));
-                apps.retain(|app| app.name != service.app);
-            }
+            let composed = found.services.iter().filter(|service| service.composed || service.image.is_some());
+            let composed = BTreeSet::from_iter(composed.map(|service| &service.app));
+            let note = |app| format!("{app} is left out, since a compose file describes it");
+            current.left_out.extend(composed.iter().map(note));
+            apps.retain(|app| !composed.contains(&app.name));
             if !found.variables.is_empty() {
                 shared = unless_forbidden(client.send(call::show_project_env(project))).await?.unwrap_or_default();
             }
             (current.exists, current.file.secrets) = (true, found.variables.into_iter().collect());
         }
         let data = BTreeMap::from_iter(data.into_iter().flatten().map(|data| (data.app.clone(), data)));
-        let (databases, apps): (Vec<_>, Vec<_>) = apps.iter().partition(|app| current.services.contains(&app.name));
+        let (databases, apps): (Vec<_>, Vec<_>) = apps.iter().partition(|app| services.contains_key(&app.name));
         let reading = apps.into_iter().map(|app| read_app(client, app, data.get(&app.name), &shared));
         let read: Vec<_> = stream::iter(reading).buffered(APPS_AT_ONCE).try_collect().await?;
         let previews = BTreeSet::from_iter(read.iter().flat_map(|(_, _, facts)| facts.previews.clone()));
@@ -115,7 +103,7 @@ impl Current {
             current.add_app(name, app, facts);
         }
         for app in databases.into_iter().filter(|app| !previews.contains(app.name.as_str())) {
-            let service = services.iter().find(|service| service.name == app.name).expect("it is a service");
+            let service = services[&app.name];
             if Kind::named(&service.kind).is_err() || service.standby_of.is_some() || service.replaced {
                 current.left_out.push(format!("{} is left out: it is a standby or a custom service", app.name));
                 continue;
@@ -123,15 +111,25 @@ impl Current {
             let database = read_database(client, app, service, data.get(&app.name)).await?;
             current.file.databases.insert(app.name.clone(), database);
         }
+        for one in domains {
+            current.add_domain(one.domain.parse()?, one.app);
+        }
         let ports = client.send(call::list_ports(&AppQuery::default())).await?;
-        let with_ports = ports.iter().map(|port| &port.app).filter(|app| current.projects.get(*app) == Some(project));
+        let with_ports = ports.iter().map(|port| &port.app).filter(|app| own.contains(*app));
         let notes = Vec::from_iter(with_ports.map(|app| format!("a TCP port of {app} is left out")));
         current.left_out.extend(notes);
         Ok(current)
     }
 
-    fn add_app(&mut self, name: AppName, mut app: file::App, facts: Facts) {
-        app.domains.extend(self.domains.iter().filter(|(_, owner)| **owner == name).map(|(domain, _)| domain.clone()));
+    pub(super) fn add_domain(&mut self, domain: Domain, owner: AppName) {
+        if let Some(app) = self.file.apps.get_mut(&owner) {
+            app.domains.insert(domain.clone());
+        }
+        self.hosts.insert(domain.host().to_owned());
+        self.domains.insert(domain, owner);
+    }
+
+    fn add_app(&mut self, name: AppName, app: file::App, facts: Facts) {
         self.left_out.extend(facts.left_out.iter().map(|what| format!("the {what} of {name} are left out")));
         self.file.apps.insert(name.clone(), app);
         self.facts.insert(name, facts);

@@ -1,11 +1,11 @@
 //! Reads a project's file, and gives its apps the names that they have in the chosen project.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
 use pontoon_api::manifest::odd_space;
-use pontoon_model::{AppName, ProjectName};
+use pontoon_model::{AppName, Domain, ProjectName};
 use toml::de::{DeTable, DeValue};
 
 use super::FileArgs;
@@ -21,10 +21,14 @@ pub(super) struct Wanted {
     /// With the names of the chosen project.
     pub(super) file: ProjectFile,
     /// The project that the file names.
-    pub(super) original: ProjectName,
+    original: ProjectName,
     pub(super) path: PathBuf,
     pub(super) has_domains: bool,
     pub(super) prunes: bool,
+    /// What new links may reach in other projects.
+    pub(super) shared: BTreeSet<AppName>,
+    /// The first app that lists each domain.
+    pub(super) domains: BTreeMap<Domain, AppName>,
     /// As the file has them, by their present ones.
     former_names: BTreeMap<AppName, AppName>,
     /// Of each key, and of each text in a list.
@@ -52,12 +56,17 @@ impl Wanted {
             path: args.file.clone(),
             has_domains: !args.no_domains,
             prunes: args.prune,
+            shared: args.share.iter().cloned().collect(),
+            domains: BTreeMap::new(),
             former_names: BTreeMap::new(),
             lines,
             secrets,
         };
         if let Some(project) = args.project.as_ref().filter(|project| **project != wanted.original) {
             wanted.rename(project)?;
+        }
+        for (name, app) in wanted.file.apps.iter().rev() {
+            wanted.domains.extend(app.domains.iter().map(|domain| (domain.clone(), name.clone())));
         }
         Ok(wanted)
     }

@@ -1,21 +1,21 @@
 //! `pontoon project`, and a project as one file (docs/decisions/0071).
 //!
 //! [`current`] reads a project from the cluster, in the shape of the [`mod@file`]. [`compare`] makes a [`mod@plan`] of
-//! the two, and [`apply`] carries that out.
+//! the two, [`dry_run`] asks a controller what would become of it, and [`apply`] carries it out.
 
 mod apply;
 mod compare;
 mod current;
+mod dry_run;
 mod export;
 pub(crate) mod file;
 mod load;
 mod plan;
-mod site_loss;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use pontoon_model::ProjectName;
+use pontoon_model::{AppName, ProjectName};
 
 use crate::args::GlobalArgs;
 use crate::client::Client;
@@ -65,6 +65,9 @@ pub struct FileArgs {
     /// Also remove what the file does not list, except databases, apps with volumes, and secrets
     #[arg(long)]
     pub prune: bool,
+    /// Allow new links to this app or database of another project, which gives access to its data
+    #[arg(long, value_name = "NAME")]
+    pub share: Vec<AppName>,
 }
 
 /// Returns the exit code.
@@ -79,14 +82,22 @@ pub fn run(Command::Project(verb): Command, global: &GlobalArgs) -> anyhow::Resu
 }
 
 async fn print_plan(session: &Session, args: &FileArgs) -> anyhow::Result<u8> {
-    let plan = plan(&session.client, args).await?;
+    let plan = plan(&session.client, args, &|_| Ok(())).await?;
     output::print(session.format, &plan, Plan::to_string)?;
     plan.check()?;
     Ok(if plan.changes.is_empty() { 0 } else { DIFFERS })
 }
 
-/// Also for a caller who could not apply it.
-pub(crate) async fn plan(client: &Client, args: &FileArgs) -> anyhow::Result<Plan> {
+/// Also for a caller who could not apply it. `check_path` sees each folder and file that would be uploaded.
+pub(crate) async fn plan(
+    client: &Client,
+    args: &FileArgs,
+    check_path: &dyn Fn(&Path) -> anyhow::Result<()>,
+) -> anyhow::Result<Plan> {
     let wanted = Wanted::load(args)?;
-    Ok(compare::plan(&wanted, &Current::read(client, &wanted.file.project).await?))
+    let current = Current::read(client, &wanted.file.project).await?;
+    let mut plan = compare::plan(&wanted, &current);
+    plan.changes.iter().flat_map(|change| change.action.paths()).try_for_each(check_path)?;
+    dry_run::complete(client, &wanted, &current, &mut plan, dry_run::SiteLoss::Shown).await?;
+    Ok(plan)
 }

@@ -1,17 +1,11 @@
 //! The changes that make a project as its file describes it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use pontoon_api::apps::jobs::PutJob;
-use pontoon_api::builds::settings::ChangeSettings;
-use pontoon_api::data::replication::SetReplicas;
-use pontoon_api::data::services::{ChangeLinks, CreateService};
-use pontoon_api::git_sync::ConnectGit;
-use pontoon_api::traffic::edge::{ChangeAccess, ChangeTraffic};
-use pontoon_api::{Endpoint, SetScale};
-use pontoon_model::{AppName, Domain, ProcessName, ProjectName};
+use pontoon_api::dry_run::AppChange;
+use pontoon_model::{AppName, ProjectName};
 use serde::Serialize;
 
 #[derive(Serialize)]
@@ -21,10 +15,12 @@ pub(crate) struct Plan {
     pub(super) changes: Vec<Change>,
     /// Any of them keeps the plan from being applied.
     pub(super) problems: Vec<Problem>,
+    /// The changes that only somebody with more rights can apply.
+    pub(super) forbidden: Vec<Problem>,
     /// What the project has beyond its file, and keeps.
     pub(super) surplus: Vec<String>,
     pub(super) notes: Vec<String>,
-    /// An estimate of what the loss of a site would cost afterwards.
+    /// What the loss of a site would cost afterwards.
     pub(super) site_loss: Vec<String>,
     #[serde(skip)]
     pub(super) path: PathBuf,
@@ -55,7 +51,7 @@ pub(super) struct Problem {
 pub(super) enum Phase {
     Project,
     Databases,
-    /// All apps exist before any links to another, and a domain is free before another app gets it.
+    /// All apps exist before any links to another.
     Apps,
     /// An app's changes that restart it come last, and without a wait between them: each takes over the deployment of
     /// the one before. Nothing is staged, so the cluster takes all of them back if the last deployment fails.
@@ -63,75 +59,65 @@ pub(super) enum Phase {
     Deploys,
     /// What needs a live release.
     Releases,
+    /// Those that take requests from another app.
+    Domains,
     Removals,
 }
 
 pub(super) enum Action {
     CreateProject,
     ShareSecrets(BTreeMap<String, String>),
-    CreateDatabase(Box<CreateService>),
-    AddExtensions(Vec<String>),
-    CreateApp,
-    Scale(SetScale),
-    Replicas(SetReplicas),
-    Traffic(ChangeTraffic),
-    Access(ChangeAccess),
-    AddDomain(Domain),
-    RemoveDomain(Domain),
-    Links(ChangeLinks),
-    Secrets(BTreeMap<String, String>),
-    Settings(ChangeSettings),
-    Deploy { source: PathBuf, manifest: Option<PathBuf> },
-    Connect(Box<ConnectGit>),
-    Sync,
-    Disconnect,
-    PutJob(ProcessName, PutJob),
-    RemoveJob(ProcessName),
-    RemoveApp,
+    /// `variables` come from the commands under `[secrets]`.
+    Deploy {
+        source: PathBuf,
+        manifest: Option<PathBuf>,
+        variables: BTreeSet<String>,
+    },
+    Request(AppChange),
+}
+
+impl From<AppChange> for Action {
+    fn from(change: AppChange) -> Self {
+        Self::Request(change)
+    }
 }
 
 impl Action {
-    pub(super) fn endpoint(&self) -> Endpoint {
+    /// What it uploads.
+    pub(super) fn paths(&self) -> Vec<&Path> {
         match self {
-            Self::CreateProject => Endpoint::CreateProject,
-            Self::ShareSecrets(_) => Endpoint::ChangeProject,
-            Self::CreateDatabase(_) => Endpoint::CreateService,
-            Self::AddExtensions(_) => Endpoint::UpdateService,
-            Self::CreateApp => Endpoint::CreateApp,
-            Self::Scale(_) => Endpoint::SetScale,
-            Self::Replicas(_) => Endpoint::SetReplicas,
-            Self::Traffic(_) => Endpoint::ChangeTraffic,
-            Self::Access(_) => Endpoint::ChangeAccess,
-            Self::AddDomain(_) => Endpoint::AddDomain,
-            Self::RemoveDomain(_) => Endpoint::RemoveDomain,
-            Self::Links(_) => Endpoint::ChangeLinks,
-            Self::Secrets(_) => Endpoint::ChangeEnv,
-            Self::Settings(_) => Endpoint::ChangeSettings,
-            Self::Deploy { .. } => Endpoint::StartBuild,
-            Self::Connect(_) => Endpoint::ConnectGit,
-            Self::Sync => Endpoint::SyncGit,
-            Self::Disconnect => Endpoint::DisconnectGit,
-            Self::PutJob(..) => Endpoint::PutJob,
-            Self::RemoveJob(_) => Endpoint::RemoveJob,
-            Self::RemoveApp => Endpoint::DestroyApp,
+            Self::Deploy { source, manifest, .. } => {
+                [source.as_path()].into_iter().chain(manifest.as_deref()).collect()
+            }
+            _ => Vec::new(),
         }
+    }
+}
+
+impl Change {
+    /// Whether `next` follows without a wait, and takes over its deployment.
+    pub(super) fn is_joined_with(&self, next: &Self) -> bool {
+        (self.phase, next.phase) == (Phase::Settings, Phase::Settings) && self.app == next.app
     }
 }
 
 impl Plan {
     /// Fails with all its problems.
     pub(super) fn check(&self) -> anyhow::Result<()> {
-        let describe = |Problem { line, message }: &Problem| match line {
-            Some(line) => format!("\n  line {line}: {message}"),
-            None => format!("\n  {message}"),
-        };
-        let problems = String::from_iter(self.problems.iter().map(describe));
+        let problems = String::from_iter(self.problems.iter().map(|problem| format!("\n  {problem}")));
         anyhow::ensure!(
             problems.is_empty(),
             "{} cannot be applied; nothing was changed{problems}",
             self.path.display()
         );
         Ok(())
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.line.iter().try_for_each(|line| write!(f, "line {line}: "))?;
+        f.write_str(&self.message.replace('\n', "\n  "))
     }
 }
 
@@ -150,10 +136,12 @@ impl fmt::Display for Plan {
             _ => writeln!(f, "Changes to {}:", self.project)?,
         }
         self.changes.iter().try_for_each(|change| writeln!(f, "  {change}"))?;
+        let forbidden = Vec::from_iter(self.forbidden.iter().map(Problem::to_string));
         let sections = [
+            ("You cannot apply this file; ask an admin for the rights, or to apply it", &forbidden),
             ("Not in the file, and kept", &self.surplus),
             ("Notes", &self.notes),
-            ("If a site is lost afterwards (an estimate; see `pontoon status --sites`)", &self.site_loss),
+            ("If a site is lost afterwards", &self.site_loss),
         ];
         for (title, lines) in sections.into_iter().filter(|(_, lines)| !lines.is_empty()) {
             writeln!(f, "\n{title}:")?;

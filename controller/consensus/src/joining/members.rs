@@ -93,6 +93,7 @@ async fn send(mut client: PeersClient<Link>, mut request: Request<MembershipRequ
 }
 
 /// Forwards requests for changes of the membership to the leader.
+#[derive(Clone)]
 pub struct Members {
     pub own: ControllerName,
     pub id: ControllerId,

@@ -32,7 +32,7 @@ use crate::rest::params::find_app;
 use crate::rest::worker::on_worker;
 
 /// A client that sends nothing for this long is gone.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// After a refusal, the rest of the upload is read for at most this long, so that the client gets the response instead
 /// of a connection error.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -163,7 +163,7 @@ async fn accept_with(api: &Api, history: History, dry_run: bool, mut incoming: I
         true => incoming.blob(),
         false => incoming.keep(None).await?,
     };
-    if !dry_run {
+    if !dry_run && !api.cluster.is_dry_run() {
         let copies = api.replicator.replicate(blob).await?;
         tracing::info!(app = app.map(AppName::as_str), digest = %blob.digest, size = %blob.size, copies, "a source was uploaded");
     }
@@ -202,7 +202,7 @@ async fn accept_with(api: &Api, history: History, dry_run: bool, mut incoming: I
     })
 }
 
-fn aborted(why: &str) -> ApiError {
+pub(crate) fn aborted(why: &str) -> ApiError {
     ApiError::new(ErrorCode::Invalid, format!("the upload was aborted: {why}"))
 }
 

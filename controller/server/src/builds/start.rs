@@ -139,7 +139,9 @@ impl Builder {
         }
         add_scaling(state, app, &mut detected)?;
         // Replicated again after the upload, because a controller may have deleted the source since.
-        self.replicator.replicate(source).await?;
+        if !self.cluster.is_dry_run() {
+            self.replicator.replicate(source).await?;
+        }
         Ok((source, files, detected))
     }
 }

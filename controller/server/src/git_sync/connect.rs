@@ -19,6 +19,7 @@ use super::branch::NEEDS_FORGE;
 use super::checkout::{Checkout, Credentials};
 use super::forge::{ForgeClient, ForgeError};
 use super::{GitSync, compose, open, seal};
+use crate::blobs::Incoming;
 use crate::builds::source;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
@@ -104,6 +105,9 @@ pub(crate) async fn connect(
         Ok(ChangeGit { app: app.clone(), change: GitChange::Connect(source.clone(), remote.into()) })
     };
     let (_, index) = api.cluster.propose_sealed(key, command).await?;
+    if api.cluster.is_dry_run() {
+        return Ok(Applied { index, body: GitChanged { index, notes } });
+    }
     if same.is_none_or(|remote| remote.webhook_url != webhook_url) {
         notes.extend(remove_webhook(&sync, &before).await);
     }
@@ -137,6 +141,22 @@ pub(crate) async fn inspect(
     Ok(Json(found))
 }
 
+/// The source that a connected app would deploy now. `None` if it waits for its first tag.
+pub(crate) async fn newest_source(sync: &GitSync, row: &GitRow) -> ApiResult<Option<Incoming>> {
+    let Some(remote) = &row.remote else { return Ok(None) };
+    let credentials = Credentials::of(&sync.api, &row.app, remote)?;
+    let mut checkout = Checkout::new(sync, Address::parse(&remote.url)?, credentials).await?;
+    let reference = match &row.source.tags {
+        Some(pattern) => checkout.highest_tag(pattern).await?.map(|(reference, _)| reference),
+        None => Some(format!("refs/heads/{}", row.branch())),
+    };
+    let Some(reference) = reference else { return Ok(None) };
+    checkout.fetch(&[(&reference, FETCHED)], 1).await?;
+    let commit = checkout.inspect(|repository, _| repository.describe(FETCHED)).await?;
+    let packed = checkout.pack(&commit.id, &row.source, true).await?;
+    Ok(Some(sync.api.store.copy(packed.file.path(), MAX_PACKED).await?))
+}
+
 pub(crate) async fn find_repositories(
     Context(sync): Context<GitSync>,
     Json(body): Json<FindRepositories>,
@@ -164,7 +184,7 @@ pub(crate) async fn disconnect(
     }
     let (_, index) = sync.api.cluster.propose(key, ChangeGit { app, change: GitChange::Disconnect }).await?;
     let mut notes = Vec::new();
-    if let Some(row) = before {
+    if let Some(row) = before.filter(|_| !sync.api.cluster.is_dry_run()) {
         notes.extend(remove_webhook(&sync, &row).await);
     }
     Ok(Applied { index, body: GitChanged { index, notes } })

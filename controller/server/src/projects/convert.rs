@@ -14,7 +14,7 @@ use crate::rest::caller::Caller;
 pub(super) fn project(state: &State, row: &Project, waiting: &WaitReasons, caller: &Caller) -> api::Project {
     let services = row.services.iter().filter_map(|(name, one)| {
         let image = one.deployed.as_ref().map(|deployed| deployed.image.clone());
-        Some(api::ProjectService { name: name.clone(), image, ..service(state, &one.app)? })
+        Some(api::ProjectService { name: name.clone(), composed: true, image, ..service(state, &one.app)? })
     });
     let others = state
         .apps_in(&row.name)
@@ -64,6 +64,7 @@ fn service(state: &State, name: &AppName) -> Option<api::ProjectService> {
     Some(api::ProjectService {
         name: name.to_string(),
         app: name.clone(),
+        composed: false,
         image: None,
         live: shown.live,
         ready: shown.ready,

@@ -66,6 +66,16 @@ async fn status(api: &Fixture, token: &str, method: &str, path: &str, body: Opti
 }
 
 #[tokio::test]
+async fn a_service_that_has_never_run_is_known_as_part_of_the_compose_file() {
+    let api = cluster().await;
+    assert_eq!(deploy(&api, TOKEN, TWO).await.0, 200);
+    api.ok(TOKEN, call::create_app(&from_json(json!({"name": "plain", "project": "wiki"})))).await;
+    let services = api.ok(TOKEN, call::show_project(&parsed("wiki"))).await.services;
+    let shown = Vec::from_iter(services.iter().map(|one| (one.app.as_str(), one.composed, one.image.is_some())));
+    assert_eq!(shown, [("wiki-db", true, false), ("wiki-web", true, false), ("plain", false, false)]);
+}
+
+#[tokio::test]
 async fn a_dry_run_and_a_refused_deploy_leave_nothing() {
     let api = cluster().await;
     let (status, plan) = upload(&api, TOKEN, "?dry_run=true", TWO).await;

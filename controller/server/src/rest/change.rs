@@ -30,7 +30,7 @@ impl<T: Serialize> IntoResponse for Applied<T> {
 impl Cluster {
     /// A state with every change that was acknowledged before this call, by any controller.
     pub(crate) async fn newest_state(&self) -> ApiResult<std::sync::Arc<State>> {
-        state_at(&self.feed, self.reads.index().await?).await
+        state_at(&self.feed, self.read_index().await?).await
     }
 
     /// Proposes a command and waits until it is applied by some controller. A rejection becomes an error.
@@ -58,6 +58,11 @@ impl Cluster {
             Vec::from_iter(prefix.map(|command| KeyedCommand { key: self.proposer.fresh_key(), command }));
         let added = stamped.len();
         stamped.extend((0..).zip(commands).map(stamp));
+        if let Some(copy) = &self.copy {
+            let level = key.raise.map_or(0, |raise| raise.needed_level());
+            let (mut outcomes, index) = copy.apply(stamped, level, self.feed.now());
+            return Ok((outcomes.split_off(added), index));
+        }
         if let Some(raise) = key.raise
             && self.feed.look(State::feature_level) < raise.needed_level()
         {

@@ -3,9 +3,11 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use pontoon_consensus::{Consensus, Levels, Peers, Proposer, Reads, StateFeed};
+use pontoon_consensus::{Consensus, Levels, Peers, Proposer, ReadError, Reads, StateFeed};
+use pontoon_core::State;
 use pontoon_model::ControllerId;
 
+use super::state_copy::StateCopy;
 use crate::sealing::SealingKeys;
 use crate::sessions::ConnectedMachines;
 
@@ -13,6 +15,7 @@ use crate::sessions::ConnectedMachines;
 #[derive(Clone)]
 pub struct Cluster(Arc<ClusterParts>);
 
+#[derive(Clone)]
 pub struct ClusterParts {
     pub feed: StateFeed,
     pub proposer: Proposer,
@@ -23,6 +26,8 @@ pub struct ClusterParts {
     pub(super) own: ControllerId,
     pub(super) peers: Peers,
     pub(super) connected: ConnectedMachines,
+    /// Set in a dry run.
+    pub(super) copy: Option<StateCopy>,
 }
 
 impl Cluster {
@@ -36,8 +41,24 @@ impl Cluster {
             own: consensus.id(),
             peers: consensus.peers(),
             connected,
+            copy: None,
         };
         Self(Arc::new(parts))
+    }
+
+    /// A cluster that reads and changes only `copy`.
+    pub(crate) fn around(&self, copy: &StateCopy) -> Self {
+        Self(Arc::new(ClusterParts { feed: copy.feed(), copy: Some(copy.clone()), ..ClusterParts::clone(self) }))
+    }
+
+    /// If so, nothing may leave this process: no blob, no webhook.
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.copy.is_some()
+    }
+
+    /// The index that a read must see if it begins now.
+    pub(super) async fn read_index(&self) -> Result<u64, ReadError> {
+        if self.is_dry_run() { Ok(self.feed.look(State::index)) } else { self.reads.index().await }
     }
 }
 

@@ -76,6 +76,7 @@ where
         Endpoint::UploadSource,
         Endpoint::InspectSource,
         Endpoint::DeployProject,
+        Endpoint::DryRunProject,
         Endpoint::ImportVolume,
         Endpoint::UpgradeHost,
         Endpoint::Push,

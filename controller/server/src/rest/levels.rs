@@ -52,7 +52,8 @@ impl Cluster {
             }
         };
         let refused = |_| ApiError::conflict(format!("{}. Nothing was changed", level::refusal(what, level)));
-        timeout(LEVEL_TIMEOUT, rising).await.map_err(refused)
+        // The level of a copy does not rise.
+        timeout(if self.is_dry_run() { Duration::ZERO } else { LEVEL_TIMEOUT }, rising).await.map_err(refused)
     }
 
     /// The state to prepare and seal a request's commands on, at the level at which they will be applied.

@@ -25,6 +25,7 @@ mod scopes;
 mod sealing;
 mod serve;
 mod service;
+pub(crate) mod state_copy;
 pub(crate) mod token_uses;
 pub(crate) mod worker;
 
@@ -102,13 +103,14 @@ impl Api {
 }
 
 /// The parts that handlers use.
+#[derive(Clone)]
 pub struct ApiParts {
     pub name: ControllerName,
     /// The hash of the token in `token_file`; accepted until the cluster has tokens of its own.
     pub token: Option<TokenHash>,
     /// Records when tokens are used.
     pub uses: TokenUses,
-    pub failures: Failures,
+    pub failures: Arc<Failures>,
     pub audit: AuditLog,
     pub consensus: Arc<Consensus>,
     /// Changes the membership.

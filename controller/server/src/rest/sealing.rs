@@ -49,7 +49,7 @@ impl Cluster {
     /// A state with every change that was acknowledged before, and with the key to seal with. There is no key while
     /// members of an older version could not read sealed values; then values stay plain until all can.
     pub(crate) async fn state_to_seal_by(&self) -> ApiResult<Arc<State>> {
-        let index = self.reads.index().await?;
+        let index = self.read_index().await?;
         let state = state_at(&self.feed, index).await?;
         if state.trust().sealing_key().is_some() {
             return Ok(state);

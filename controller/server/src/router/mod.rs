@@ -23,7 +23,7 @@ use crate::rest::{Api, Cluster, Rest, error};
 use crate::scaling::autoscale::{self, ScalingStatuses};
 use crate::scaling::pools;
 use crate::traffic::{self, acme};
-use crate::{access, accounts, apps, builds, git_sync, machines, operations, projects};
+use crate::{access, accounts, apps, builds, dry_run, git_sync, machines, operations, projects};
 
 /// [`Api`], and what features keep for themselves. A handler extracts the parts that it needs, never the whole.
 pub(crate) struct Shared {
@@ -147,6 +147,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::DestroyProject => route(endpoint, projects::handlers::destroy),
         Endpoint::ShowProjectEnv => route(endpoint, projects::handlers::env),
         Endpoint::DeployProject => route(endpoint, projects::upload::deploy),
+        Endpoint::DryRunProject => route(endpoint, dry_run::run),
         Endpoint::CancelProjectDeploy => route(endpoint, projects::handlers::cancel),
         Endpoint::DeployTemplate => route(endpoint, projects::templates::deploy),
         Endpoint::ListTemplateSources => route(endpoint, projects::templates::sources),
@@ -156,6 +157,8 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::ShowTemplate => route(endpoint, projects::templates::show),
         Endpoint::ListDomains => route(endpoint, traffic::edge::domains),
         Endpoint::AddDomain => route(endpoint, traffic::edge::add_domain),
+        Endpoint::MoveDomain => route(endpoint, traffic::domain_moves::move_domain),
+        Endpoint::AwaitDomain => route(endpoint, traffic::domain_moves::await_domain),
         Endpoint::RemoveDomain => route(endpoint, traffic::edge::remove_domain),
         Endpoint::SetBaseDomain => route(endpoint, traffic::edge::set_base_domain),
         Endpoint::ShowBaseDomain => route(endpoint, traffic::zone::show),

@@ -48,7 +48,7 @@ fn others_on_host<'a>(
     let wildcard = host.find('.').map(|dot| &host[dot..]).filter(|_| is_new);
     let answers =
         move |row: &DomainRow| row.domain.host() == host || wildcard.is_some() && row.domain.wildcard() == wildcard;
-    state.edge().domains().filter(move |row| row.app != *app && answers(row)).map(|row| &row.app)
+    state.edge().domains_around(domain).filter(move |row| row.app != *app && answers(row)).map(|row| &row.app)
 }
 
 /// The apps of other projects with a domain below this one, or with the nearest one above it. They share cookies with it, and their
@@ -57,9 +57,10 @@ fn neighbours<'a>(state: &'a State, project: Option<&ProjectName>, domain: &Doma
     let (own, base) = (zone(domain), &*state.settings().base_domain);
     // The base domain is for all projects, whoever has it or a name above it.
     let is_shared = |row: &DomainRow| is_within(own, base) && is_within(base, zone(&row.domain));
-    let above = || state.edge().domains().filter(|row| is_within(own, zone(&row.domain)) && !is_shared(row));
+    let above =
+        || state.edge().domains_around(domain).filter(|row| is_within(own, zone(&row.domain)) && !is_shared(row));
     let nearest = above().map(|row| zone(&row.domain).len()).max();
     let nearest = above().filter(|row| Some(zone(&row.domain).len()) == nearest);
-    let below = state.edge().domains().filter(|row| is_within(zone(&row.domain), own));
+    let below = state.edge().domains_around(domain).filter(|row| is_within(zone(&row.domain), own));
     nearest.chain(below).map(|row| &row.app).filter(|other| state.owning_project(other).as_ref() != project).collect()
 }

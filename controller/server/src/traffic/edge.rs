@@ -57,20 +57,31 @@ pub(crate) async fn add_domain(
     Json(AddDomain { domain }): Json<AddDomain>,
 ) -> ApiResult<impl IntoResponse> {
     let domain = parse(&domain)?;
-    domain.check_reachable().map_err(|error| ApiError::invalid(error.to_string()))?;
     let state = api.cluster.newest_state().await?;
-    domain_rights::check(&state, &caller, state.owning_project(&app).as_ref(), &app, &domain)?;
-    let near = pontoon_core::rules::domains::projects_near(&state, &domain);
-    if api.cluster.feed.look(|state| state.app(&app).is_some() && default_host_of(state, &app) == domain.host()) {
+    let command = addition(&state, &caller, &app, &domain)?;
+    let already = state.edge().domain(&domain).is_some_and(|row| row.app == app);
+    let records = Some(super::records::of_domain(&api, &state, domain.host(), Some(&app)).await);
+    let Applied { index, body: changed } = api.cluster.change(key, command).await?;
+    Ok(Applied { index, body: DomainAdded { changed, already, records } })
+}
+
+/// The command that adds a domain, if the caller may give it to `app`.
+pub(crate) fn addition(
+    state: &State,
+    caller: &Caller,
+    app: &AppName,
+    domain: &model::Domain,
+) -> ApiResult<command::AddDomain> {
+    domain.check_reachable().map_err(|error| ApiError::invalid(error.to_string()))?;
+    domain_rights::check(state, caller, state.owning_project(app).as_ref(), app, domain)?;
+    if state.app(app).is_some() && default_host_of(state, app) == domain.host() {
         return Err(ApiError::new(
             ErrorCode::Conflict,
             format!("{} is the default host name of {app}; choose another host name", domain.host()),
         ));
     }
-    let already = api.cluster.feed.look(|state| state.edge().domain(&domain).is_some_and(|row| row.app == app));
-    let records = Some(super::records::of_domain(&api, &state, domain.host(), Some(&app)).await);
-    let Applied { index, body: changed } = api.cluster.change(key, command::AddDomain { app, domain, near }).await?;
-    Ok(Applied { index, body: DomainAdded { changed, already, records } })
+    let near = pontoon_core::rules::domains::projects_near(state, domain);
+    Ok(command::AddDomain { app: app.clone(), domain: domain.clone(), near })
 }
 
 pub(crate) async fn remove_domain(
@@ -91,7 +102,7 @@ pub(crate) async fn set_base_domain(
     api.cluster.change(key, command::ChangeSettings { base_domain }).await
 }
 
-fn parse(domain: &str) -> ApiResult<model::Domain> {
+pub(crate) fn parse(domain: &str) -> ApiResult<model::Domain> {
     domain.parse().map_err(|error: model::InvalidDomain| ApiError::invalid(error.to_string()))
 }
 

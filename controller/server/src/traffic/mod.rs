@@ -4,6 +4,7 @@ pub(crate) mod acme;
 pub(crate) mod app_access;
 pub(crate) mod dns;
 pub(crate) mod dns_failover;
+pub(crate) mod domain_moves;
 pub(crate) mod domain_rights;
 pub(crate) mod edge;
 mod edge_keys;

@@ -37,13 +37,15 @@ use crate::machines::balancers::{Balancer, Route};
 use crate::machines::controllers::{Controller, MembershipChanged, TransferLeader, Upgrade};
 use crate::machines::hosts::{Host, MaintenanceWindow, NextToBalance};
 use crate::machines::{network, trust};
-use crate::media::{Archive, Binary, Events, Git, Lines, List, Log, Progress, PushEvent, Tar, Text, WebSocket};
+use crate::media::{
+    Archive, Binary, Changes, Events, Git, Lines, List, Log, Progress, PushEvent, Tar, Text, WebSocket,
+};
 use crate::observability::status::Status;
 use crate::observability::{history, log_drains, outages, requests, usage, webhooks};
 use crate::query::*;
 use crate::scaling::{autoscale, pools};
 use crate::traffic::{acme, dns, edge, ports};
-use crate::{git_sync, operations, projects};
+use crate::{dry_run, git_sync, operations, projects};
 
 pub use needs::Needs;
 
@@ -304,6 +306,10 @@ generate::endpoints! {
         /// `admin`; otherwise the token must cover all apps of the project.
         DeployProject: POST "/v1/projects/{project}/deploy", DeployApps,
             deploy_project(project: &ProjectName), query DeployProjectQuery, upload Archive => projects::ProjectPlan;
+        /// Tries changes of a project on a copy of the cluster's state, with the caller's rights, and stores nothing.
+        /// It is for `pontoon project plan`: the body is one line of JSON with the changes, followed by their sources.
+        DryRunProject: POST "/v1/inspections/projects/{project}", Any,
+            dry_run_project(project: &ProjectName), upload Changes => dry_run::Forecast;
         /// Cancels the deploy of a project. Services that have gone live stay so.
         CancelProjectDeploy: DELETE "/v1/projects/{project}/deploy", DeployApps,
             cancel_project_deploy(project: &ProjectName) => Changed;
@@ -335,6 +341,13 @@ generate::endpoints! {
         /// Adds a domain to an app.
         AddDomain: POST "/v1/apps/{app}/domains", OwnApp,
             add_domain(app: &AppName), body edge::AddDomain => edge::DomainAdded;
+        /// Takes a domain from another app of the project, in one step and with its certificate. If that app serves
+        /// requests, this one must be ready for them.
+        MoveDomain: POST "/v1/apps/{app}/domains/move", OwnApp,
+            move_domain(app: &AppName), body edge::MoveDomain => Changed;
+        /// Names a domain that an app will get once it is ready. While it has no other, that is its `PONTOON_DOMAIN`.
+        AwaitDomain: PUT "/v1/apps/{app}/domains/awaited", OwnApp,
+            await_domain(app: &AppName), body edge::AddDomain => Changed;
         /// Removes a domain from an app.
         RemoveDomain: DELETE "/v1/apps/{app}/domains", OwnApp,
             remove_domain(app: &AppName), query DomainQuery => Changed;
@@ -884,6 +897,7 @@ impl Endpoint {
                 | Self::EnableTotp
                 | Self::ApproveDevice
                 | Self::DeployProject
+                | Self::DryRunProject
                 | Self::DeployTemplate
                 | Self::UpgradeHost
                 | Self::KeepUpgrade
@@ -918,8 +932,10 @@ mod tests {
                 "{row:?}"
             );
             // A change is never open to tokens with read access.
+            // A dry run changes nothing, and checks the rights for each change that it tries.
             assert!(
                 row.method() == "GET"
+                    || *row == Endpoint::DryRunProject
                     || !matches!(row.needs(), Needs::Any | Needs::Read | Needs::ReadApp | Needs::Member)
             );
         }

@@ -16,6 +16,15 @@ pub struct AddDomain {
     pub domain: String,
 }
 
+/// Moves a domain to an app.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MoveDomain {
+    pub domain: String,
+    /// The app that has it now.
+    pub from: AppName,
+}
+
 /// Changes the base domain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

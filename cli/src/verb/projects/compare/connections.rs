@@ -1,65 +1,83 @@
 //! Compares what leads to and from an app: its domains, links and attachments.
 
 use pontoon_api::data::services::ChangeLinks;
-use pontoon_model::{AppName, Domain, Link};
+use pontoon_api::dry_run::AppChange;
+use pontoon_api::traffic::edge::{AddDomain, MoveDomain};
+use pontoon_model::{Domain, Link};
 
 use super::app::Pair;
-use super::{Action, Comparison, Phase};
+use super::{Comparison, Phase};
 
 impl Comparison<'_> {
-    pub(super) fn domains(&mut self, Pair { name, app, now, .. }: Pair<'_>) {
+    pub(super) fn domains(&mut self, pair @ Pair { app, now, facts, .. }: Pair<'_>) {
         if !self.wanted.has_domains {
             return;
         }
-        for domain in app.domains.difference(&now.domains) {
-            let keys = ["domains", &domain.to_string()];
-            match self.obstacle_to(name, domain) {
-                Some(why) => self.refuse(&keys, why),
-                None => {
-                    let what = format!("add the domain {domain}");
-                    self.change(&keys, Phase::Settings, what, Action::AddDomain(domain.clone()));
-                }
-            }
+        let new = Vec::from_iter(app.domains.difference(&now.domains));
+        let late = new.iter().find(|domain| domain.wildcard().is_none() && self.is_served(domain));
+        if let Some(domain) = late.filter(|_| !facts.is_live && pair.gets_release()) {
+            let (text, what) = (domain.to_string(), format!("prepare for the domain {domain}"));
+            let awaited = AppChange::AwaitDomain(AddDomain { domain: text.clone() });
+            self.change(&["domains", &text], Phase::Settings, what, awaited);
         }
-        for domain in now.domains.difference(&app.domains) {
+        for domain in new {
+            self.add_domain(pair, domain);
+        }
+        let wanted = self.wanted;
+        for domain in now.domains.iter().filter(|domain| !wanted.domains.contains_key(*domain)) {
             if self.prunes(&format!("the domain {domain}")) {
                 let what = format!("remove the domain {domain}");
-                self.change(&[], Phase::Apps, what, Action::RemoveDomain(domain.clone()));
+                self.change(&[], Phase::Removals, what, AppChange::RemoveDomain(domain.to_string()));
             }
         }
     }
 
-    fn obstacle_to(&self, name: &AppName, domain: &Domain) -> Option<String> {
-        let apps = &self.wanted.file.apps;
-        if let Err(why) = domain.check_reachable() {
-            return Some(why.to_string());
+    fn add_domain(&mut self, Pair { name, .. }: Pair<'_>, domain: &Domain) {
+        let (text, wanted, current) = (domain.to_string(), self.wanted, self.current);
+        let keys = ["domains", text.as_str()];
+        let owner = current.domains.get(domain).filter(|owner| current.file.apps.contains_key(*owner));
+        let keeper = owner.filter(|owner| wanted.file.apps.get(*owner).is_some_and(|app| app.domains.contains(domain)));
+        if let Some(other) = keeper.or(wanted.domains.get(domain)).filter(|other| *other != name) {
+            return self.refuse(&keys, format!("the domain {domain} is also listed for {other}; remove one of them"));
         }
-        if let Some((other, _)) = apps.iter().find(|(other, app)| *other != name && app.domains.contains(domain)) {
-            return Some(format!("the domain {domain} is also listed for {other}; remove one of them"));
+        match owner {
+            Some(owner) if !wanted.prunes => {
+                self.refuse(&keys, format!("the domain {domain} belongs to {owner}; --prune moves it"));
+            }
+            Some(owner) => {
+                let request = MoveDomain { domain: text.clone(), from: owner.clone() };
+                let what = format!("take over the domain {domain} from {owner}");
+                self.change(&keys, Phase::Domains, what, AppChange::MoveDomain(request));
+            }
+            None => {
+                let phase = if self.is_served(domain) { Phase::Domains } else { Phase::Settings };
+                let request = AddDomain { domain: text.clone() };
+                self.change(&keys, phase, format!("add the domain {domain}"), AppChange::AddDomain(request));
+            }
         }
-        let owner = self.current.domains.get(domain)?;
-        let remedy = match apps.contains_key(owner) {
-            true if self.wanted.prunes => return None,
-            true => "--prune moves it",
-            false => "choose another one, or leave all domains out with --no-domains",
-        };
-        Some(format!("the domain {domain} belongs to {owner}; {remedy}"))
+    }
+
+    /// Whether an app gets requests for its host name now, if only by another path or by a wildcard.
+    fn is_served(&self, domain: &Domain) -> bool {
+        let (host, hosts) = (domain.host(), &self.current.hosts);
+        hosts.contains(host) || host.find('.').is_some_and(|dot| hosts.contains(&format!("*{}", &host[dot..])))
+    }
+
+    /// If so, it keeps its servos until that domain has moved.
+    pub(super) fn gives_domain_away(&self, Pair { name, now, .. }: Pair<'_>) -> bool {
+        let goes = |domain| self.wanted.domains.get(domain).is_some_and(|next| next != name);
+        self.wanted.has_domains && now.domains.iter().any(goes)
     }
 
     pub(super) fn links(&mut self, pair @ Pair { app, facts, .. }: Pair<'_>) {
         let (mut change, mut parts) = (ChangeLinks { replace: true, ..ChangeLinks::default() }, Vec::new());
+        let mut keys = Vec::new();
         for (host, link) in app.links.iter().map(|(host, link)| (host, link.link())) {
-            if let Err(why) = Link::check_name(host) {
-                self.refuse(&["links", host], why);
-            } else if facts.links.get(host).is_some_and(|now| now.variable.is_some()) {
+            if facts.links.get(host).is_some_and(|now| now.variable.is_some()) {
                 self.refuse(&["links", host], format!("an attachment has the name {host}; choose another one"));
-            } else if facts.links.get(host) == Some(&link) {
-                // Its target may be in a project that the caller cannot see.
-                if self.current.projects.contains_key(&link.app) {
-                    self.is_target(&["links", host], &link);
-                }
-            } else if self.is_target(&["links", host], &link) {
+            } else if self.stays(&["links", host], &link) && facts.links.get(host) != Some(&link) {
                 parts.push(format!("link {host} to {}", link.app));
+                keys.push(["links", host.as_str()]);
                 change.set.insert(host.clone(), link);
             }
         }
@@ -67,11 +85,10 @@ impl Comparison<'_> {
             let link = attachment.link(variable);
             if let Some(host) = self.name_for_attachment(pair, variable, &link, &change) {
                 parts.push(format!("attach {} as {variable}", link.app));
+                keys.push(["attach", variable.as_str()]);
                 change.set.insert(host, link);
             }
         }
-        let mut restarts =
-            change.set.iter().any(|(host, new)| new.variable.is_some() || !facts.links.contains_key(host));
         for (host, link) in &facts.links {
             let (is_listed, what) = match &link.variable {
                 Some(variable) => (app.attach.contains_key(variable), format!("the attachment {variable}")),
@@ -80,13 +97,15 @@ impl Comparison<'_> {
             if !is_listed && self.prunes(&what) {
                 parts.push(format!("remove {what}"));
                 change.unset.push(host.clone());
-                restarts |= link.variable.is_some();
             }
         }
         if !parts.is_empty() {
-            let key = if app.attach.is_empty() { "links" } else { "attach" };
-            let planned = self.change(&[key], Phase::Settings, parts.join("; "), Action::Links(change));
-            planned.restarts = restarts && facts.is_live;
+            let keys: &[&str] = match &keys[..] {
+                [] => &[],
+                [only] => only,
+                [first, ..] => &first[..1],
+            };
+            self.change(keys, Phase::Settings, parts.join("; "), AppChange::Links(change));
         }
     }
 
@@ -99,11 +118,7 @@ impl Comparison<'_> {
         change: &ChangeLinks,
     ) -> Option<String> {
         let keys = ["attach", variable];
-        if facts.links.values().any(|present| present == link) || !self.is_target(&keys, link) {
-            return None;
-        }
-        if !pontoon_api::manifest::is_variable(variable) {
-            self.refuse(&keys, format!("{variable:?} is not the name of a variable, such as DATABASE_URL"));
+        if facts.links.values().any(|present| present == link) {
             return None;
         }
         if now.secrets.contains(variable) {
@@ -119,30 +134,13 @@ impl Comparison<'_> {
         [usual.clone()].into_iter().chain((2..).map(|number| format!("{usual}-{number}"))).find(is_free)
     }
 
-    fn is_target(&mut self, keys: &[&str], Link { app: target, process, variable, read, .. }: &Link) -> bool {
-        let (file, current) = (&self.wanted.file, self.current);
-        let is_listed = file.apps.contains_key(target) || file.databases.contains_key(target);
-        let replicas = file
-            .databases
-            .get(target)
-            .map(|database| database.replicas.or_else(|| current.file.databases.get(target)?.replicas).unwrap_or(1));
-        let lacks = |process| current.facts.get(target).is_some_and(|it| it.is_live && !it.scale.contains_key(process));
-        let why = match current.projects.get(target).filter(|_| !is_listed) {
-            None if !is_listed => format!("there is no app or database {target}; add it to the file"),
-            Some(project) if *project == self.wanted.original && *project != file.project => {
-                format!("{target} belongs to {project}, which {} must not use; add it to the file", file.project)
-            }
-            Some(_) if self.wanted.prunes && current.facts.get(target).is_some_and(|facts| !facts.has_volumes) => {
-                format!("--prune would remove {target}; add it to the file")
-            }
-            _ if variable.is_some() && replicas.is_none() && !current.services.contains(target) => {
-                format!("{target} is no database; list it under links")
-            }
-            _ if process.as_ref().is_some_and(lacks) => format!("{target} has no such process; see `pontoon ps`"),
-            _ if *read && replicas == Some(1) => format!("{target} has no standby to read from; give it replicas"),
-            _ => return true,
-        };
-        self.refuse(keys, why);
-        false
+    /// Whether the target of a link is not about to be pruned.
+    fn stays(&mut self, keys: &[&str], Link { app: target, .. }: &Link) -> bool {
+        let is_prunable = self.current.facts.get(target).is_some_and(|facts| !facts.has_volumes);
+        let is_pruned = self.wanted.prunes && is_prunable && !self.wanted.file.apps.contains_key(target);
+        if is_pruned {
+            self.refuse(keys, format!("--prune would remove {target}; add it to the file"));
+        }
+        !is_pruned
     }
 }

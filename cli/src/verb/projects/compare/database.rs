@@ -3,10 +3,11 @@
 use pontoon_api::SetScale;
 use pontoon_api::data::replication::SetReplicas;
 use pontoon_api::data::services::{CreateService, Kind};
-use pontoon_model::{AppName, ServiceSettings, Size};
+use pontoon_api::dry_run::AppChange;
+use pontoon_model::{AppName, ServiceSettings};
 
 use super::super::file::{Cores, Database, Memory};
-use super::{Action, Comparison, Phase};
+use super::{Comparison, Phase};
 
 /// The process type of every built-in service.
 const SERVER: &str = "server";
@@ -20,24 +21,20 @@ impl Comparison<'_> {
         if kind != ServiceSettings::POSTGRES && (database.version.is_some() || !database.extensions.is_empty()) {
             self.refuse(&["kind"], "only PostgreSQL has a version and extensions; remove these keys");
         }
-        if let Some(Err(why)) = database.version.map(|version| version.check()) {
-            self.refuse(&["version"], why);
-        }
         if self.wanted.file.apps.contains_key(name) {
             self.refuse(&[], format!("{name} is both an app and a database; rename one of them"));
         }
-        let Database { replicas, strict, stream, failover, .. } = *database;
-        self.check_replicas(kind, SetReplicas { replicas: replicas.unwrap_or(1), strict, stream, failover });
+        if database.replicas.is_none() && (database.strict || database.stream || database.failover.is_some()) {
+            self.refuse(&[], "strict, stream and failover need replicas = 2");
+        }
         let (memory, cpu) = (database.memory.map(|memory| memory.0), database.cpu.map(|cores| cores.0));
         let size = SetScale { process: SERVER.parse().ok(), memory, cpu, ..SetScale::default() };
-        self.check_scale(&["memory"], &size);
         match self.current.file.databases.get(name) {
             Some(now) if now.kind != kind => {
                 self.refuse(&["kind"], format!("{name} is a {} database; give the new one another name", now.kind));
             }
             Some(now) => self.change_database(name, database, now, size),
-            None if self.is_name_free(name) => self.create_database(name, database, size),
-            None => {}
+            None => self.create_database(name, database, size),
         }
     }
 
@@ -57,10 +54,10 @@ impl Comparison<'_> {
             ..CreateService::named(name.clone())
         };
         let what = format!("create an empty {kind} database{}", with_replicas(replicas));
-        self.change(&[], Phase::Databases, what, Action::CreateDatabase(service.into()));
+        self.change(&[], Phase::Databases, what, AppChange::CreateDatabase(service.into()));
         if size.cpu.is_some() {
             let size = SetScale { memory: None, ..size };
-            self.change(&["cpu"], Phase::Databases, describe_scale(&size), Action::Scale(size));
+            self.change(&["cpu"], Phase::Databases, describe_scale(&size), AppChange::Scale(size));
         }
     }
 
@@ -76,12 +73,12 @@ impl Comparison<'_> {
             _ => {}
         }
         if differs(&database.memory, &now.memory) || differs(&database.cpu, &now.cpu) {
-            self.change(&["memory"], Phase::Databases, describe_scale(&size), Action::Scale(size)).restarts = true;
+            self.change(&["memory"], Phase::Databases, describe_scale(&size), AppChange::Scale(size));
         }
         let extensions = Vec::from_iter(database.extensions.difference(&now.extensions).cloned());
         if !extensions.is_empty() {
             let what = format!("install {}", extensions.join(", "));
-            self.change(&["extensions"], Phase::Databases, what, Action::AddExtensions(extensions)).restarts = true;
+            self.change(&["extensions"], Phase::Databases, what, AppChange::AddExtensions(extensions));
         }
         self.replicas(Phase::Databases, database.wanted_replicas(), now.wanted_replicas());
     }
@@ -92,52 +89,8 @@ impl Comparison<'_> {
         let Some(wanted) = wanted.filter(|wanted| meaning(wanted) != now) else { return };
         let what = format!("keep its data in {}", if wanted.replicas == 1 { "one place" } else { "several sites" });
         let what = what + &with_replicas(Some(wanted.replicas));
-        self.change(&["replicas"], phase, what, Action::Replicas(wanted)).restarts = true;
-    }
-
-    /// `kind` is empty for an app.
-    pub(super) fn check_replicas(
-        &mut self,
-        kind: &str,
-        SetReplicas { replicas, strict, stream, failover }: SetReplicas,
-    ) {
-        let is_postgres = kind == ServiceSettings::POSTGRES;
-        let why = if !(1..=if is_postgres { 3 } else { 2 }).contains(&replicas) {
-            "replicas must be 1 or 2, or 3 for PostgreSQL"
-        } else if strict && !(is_postgres && replicas == 2) {
-            "strict is only for PostgreSQL with replicas = 2"
-        } else if stream && !(kind == ServiceSettings::VALKEY && replicas == 2) {
-            "stream is only for Valkey with replicas = 2"
-        } else if failover.is_some() && (is_postgres || stream || replicas != 2) {
-            "failover needs replicas = 2, and is not for PostgreSQL or with stream"
-        } else if (1..replicas as usize).contains(&self.current.hosts.len()) {
-            "the cluster has fewer hosts than these replicas need; add hosts, or lower the number"
-        } else {
-            return;
-        };
-        self.refuse(&["replicas"], why);
-    }
-
-    pub(super) fn check_scale(&mut self, keys: &[&str], scale: &SetScale) {
-        let hosts = &self.current.hosts;
-        if scale.memory.is_some_and(|memory| memory < Size::MIN_MEMORY) {
-            self.refuse(keys, format!("a servo needs at least {} of memory", Size::MIN_MEMORY));
-        }
-        // A pool may yet rent a larger machine, or one in another site.
-        if hosts.is_empty() || self.current.has_pools {
-            return;
-        }
-        if !hosts.iter().any(|host| Some(host.memory) >= scale.memory) {
-            self.refuse(keys, "no host has that much memory; see `pontoon host list`");
-        }
-        if !hosts.iter().any(|host| Some(host.cpu) >= scale.cpu) {
-            self.refuse(keys, "no host has that many cores; see `pontoon host list`");
-        }
-        for site in scale.sites.iter().flat_map(|sites| sites.keys()) {
-            if hosts.iter().all(|host| host.site != *site) {
-                self.refuse(keys, format!("there is no host in the site {site}; see `pontoon host list`"));
-            }
-        }
+        // Members restart without a deployment, so a dry run does not show it.
+        self.change(&["replicas"], phase, what, AppChange::Replicas(wanted)).restarts = true;
     }
 }
 

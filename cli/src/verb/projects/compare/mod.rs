@@ -1,4 +1,4 @@
-//! Compares a project's file with the cluster, and finds what the cluster would refuse.
+//! Compares a project's file with the cluster. It finds faults of the file; a dry run finds the refusals.
 
 mod app;
 mod connections;
@@ -9,21 +9,22 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use pontoon_api::dry_run::AppChange;
 use pontoon_model::AppName;
 
 use super::current::Current;
 use super::load::Wanted;
 use super::plan::{Action, Change, Phase, Plan, Problem};
-use super::site_loss;
 
 pub(super) fn plan(wanted: &Wanted, current: &Current) -> Plan {
     let mut plan = Plan {
         project: wanted.file.project.clone(),
         changes: Vec::new(),
         problems: Vec::new(),
+        forbidden: Vec::new(),
         surplus: Vec::new(),
         notes: current.left_out.clone(),
-        site_loss: site_loss::estimate(&wanted.file, current),
+        site_loss: Vec::new(),
         path: wanted.path.clone(),
     };
     Comparison { wanted, current, subject: None, plan: &mut plan }.project();
@@ -41,7 +42,7 @@ pub(super) fn plan(wanted: &Wanted, current: &Current) -> Plan {
         if facts.has_volumes {
             plan.surplus.push(format!("the app {name}, which has volumes; only `pontoon app remove` removes it"));
         } else if comparison.prunes("the app") {
-            comparison.change(&[], Phase::Removals, "remove the app", Action::RemoveApp);
+            comparison.change(&[], Phase::Removals, "remove the app", AppChange::RemoveApp);
         }
     }
     plan.changes.sort_by_key(|change| change.phase);
@@ -58,9 +59,22 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    fn change(&mut self, keys: &[&str], phase: Phase, what: impl Into<String>, action: Action) -> &mut Change {
+    fn change(
+        &mut self,
+        keys: &[&str],
+        phase: Phase,
+        what: impl Into<String>,
+        action: impl Into<Action>,
+    ) -> &mut Change {
         let (app, line) = (self.subject.cloned(), self.wanted.line(self.subject, keys));
-        self.plan.changes.push_mut(Change { app, what: what.into(), restarts: false, line, phase, action })
+        self.plan.changes.push_mut(Change {
+            app,
+            what: what.into(),
+            restarts: false,
+            line,
+            phase,
+            action: action.into(),
+        })
     }
 
     fn refuse(&mut self, keys: &[&str], message: impl Into<String>) {
@@ -99,17 +113,6 @@ impl Comparison<'_> {
         names.filter_map(|name| Some((name.clone(), self.secret(&["secrets", name], name)?))).collect()
     }
 
-    /// For an app or a database that the project lacks.
-    fn is_name_free(&mut self, name: &AppName) -> bool {
-        let why = match self.current.projects.get(name) {
-            None => return true,
-            Some(other) if *other != self.plan.project => format!("belongs to the project {other}"),
-            Some(_) => "exists as another kind of thing".to_owned(),
-        };
-        self.refuse(&[], format!("{name} {why}; choose another name"));
-        false
-    }
-
     fn project(&mut self) {
         let (file, now) = (&self.wanted.file, &self.current.file);
         if !self.current.exists {
@@ -133,6 +136,14 @@ impl Comparison<'_> {
             let what = format!("set the shared secrets {}", names(&values));
             self.change(&["secrets"], Phase::Project, what, Action::ShareSecrets(values));
         }
+    }
+}
+
+/// The keys of a table's only changed entry, or else of the table.
+fn keys_of<'a>(table: &'a str, changed: &'a [String]) -> Vec<&'a str> {
+    match changed {
+        [only] => vec![table, only],
+        _ => vec![table],
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use pontoon_api::dry_run::AppChange;
 use pontoon_api::git_sync::ConnectGit;
-use pontoon_api::manifest::{Manifest, Variable};
+use pontoon_api::manifest::Manifest;
 use pontoon_model::git::GitSource;
 
 use super::super::file::Repository;
@@ -28,33 +29,21 @@ impl Comparison<'_> {
             read if facts.is_live => return read.ok(),
             read => read.map_err(|why| self.refuse(&["source"], format!("{why:#}"))).ok()?,
         };
-        for (variable, kind) in &manifest.env {
-            let is_there = [&app.secrets, &self.wanted.file.secrets].iter().any(|listed| listed.contains(variable))
-                || app.attach.contains_key(variable)
-                || manifest.secrets.contains_key(variable)
-                || facts.variables.as_ref().is_none_or(|present| present.contains(variable));
-            if matches!(kind, Variable::Required | Variable::Service(_)) && !is_there {
-                let why = format!("its pontoon.toml needs {variable}; list that under secrets or attach");
-                self.refuse(&["source"], why);
-            }
-        }
+        let variables = manifest.secrets.keys().cloned().collect();
         let what = format!("deploy {}", source.display());
-        self.change(&["source"], Phase::Deploys, what, Action::Deploy { source, manifest: named });
+        self.change(&["source"], Phase::Deploys, what, Action::Deploy { source, manifest: named, variables });
         Some(manifest)
     }
 
     pub(super) fn repository(&mut self, Pair { app, now, facts, .. }: Pair<'_>) {
         let Some(wanted) = &app.repository else {
             if now.repository.is_some() && self.prunes("the repository") {
-                self.change(&[], Phase::Removals, "disconnect the repository", Action::Disconnect);
+                self.change(&[], Phase::Removals, "disconnect the repository", AppChange::Disconnect);
             }
             return;
         };
         if wanted.url.starts_with("http") && wanted.url.split('/').nth(2).is_some_and(|host| host.contains('@')) {
             return self.refuse(&["repository", "url"], "take the login out of the URL, and name a secret as token");
-        }
-        if wanted.poll_seconds.is_some_and(|seconds| !ConnectGit::POLL_RANGE.contains(&seconds)) {
-            return self.refuse(&["repository", "poll_seconds"], "poll_seconds must be from 10 to 86400");
         }
         let now = now.repository.as_ref().filter(|now| now.url == wanted.url);
         // The cluster never tells whether it has a login for a server without an API.
@@ -67,7 +56,7 @@ impl Comparison<'_> {
         if token.is_none() && now.is_some_and(|now| !has_other_settings(wanted, now)) {
             if !facts.is_live || facts.has_failed_commit {
                 let what = format!("deploy the newest commit of {}", wanted.url);
-                self.change(&["repository"], Phase::Deploys, what, Action::Sync).restarts = facts.is_live;
+                self.change(&["repository"], Phase::Deploys, what, AppChange::Sync);
             }
             return;
         }
@@ -77,7 +66,7 @@ impl Comparison<'_> {
         let source = GitSource { branch, dir, manifest, watch, tags, wait_for_ci };
         let forge_url = forge_url.filter(|_| token.is_some());
         let request = ConnectGit { url, source, token, deploy_key, forge_url, controller_url: None, poll_seconds };
-        self.change(&["repository"], Phase::Deploys, what, Action::Connect(request.into())).restarts = facts.is_live;
+        self.change(&["repository"], Phase::Deploys, what, AppChange::Connect(request.into()));
     }
 }
 

@@ -23,7 +23,8 @@ scale = { web = { count = 2, memory = "256M", cpu = 0.5 } }
 "#;
 
 fn args() -> FileArgs {
-    FileArgs { file: file::NAME.into(), project: None, secrets: None, no_domains: false, prune: false }
+    let file = file::NAME.into();
+    FileArgs { file, project: None, secrets: None, no_domains: false, prune: false, share: Vec::new() }
 }
 
 /// A cluster on which all apps of the file are live.
@@ -45,11 +46,8 @@ fn running(text: &str) -> Current {
             ..Facts::default()
         };
         current.facts.insert(name.clone(), facts);
-        current.domains.extend(app.domains.iter().map(|domain| (domain.clone(), name.clone())));
+        app.domains.iter().for_each(|domain| current.add_domain(domain.clone(), name.clone()));
     }
-    current.services = file.databases.keys().cloned().collect();
-    current.projects =
-        file.apps.keys().chain(&current.services).map(|app| (app.clone(), file.project.clone())).collect();
     Current { file, ..current }
 }
 
@@ -65,40 +63,32 @@ fn changes(plan: &Plan) -> String {
 }
 
 #[test]
-fn every_problem_is_named_with_its_line() {
+fn every_problem_of_the_file_is_named_with_its_line() {
     let text = r#"project = "shop"
 [databases]
 shop-db = { kind = "postgres", version = 18 }
-jobs = { kind = "valkey", replicas = 3 }
+jobs = { kind = "valkey", stream = true }
 [apps.shop]
 secrets = [
     "MISSING",
     "KEY=hunter2",
 ]
 attach.KEY = "shop-db"
-attach.OTHER_URL = "api"
-links.search = "nothing"
-scale.wroker = 1
-http.hold_ms = 70000
-http.compres = true
-jobs.mail = { schedule = "often", command = "true" }
+domains = ["new.example.org"]
 [apps.new]
 source = "nowhere"
+domains = ["new.example.org", "shop.example.org"]
 "#;
     expect![[r#"
         pontoon-project.toml cannot be applied; nothing was changed
           line 3: shop-db has PostgreSQL 17; first run `pontoon db upgrade shop-db --version 18`
-          line 4: replicas must be 1 or 2, or 3 for PostgreSQL
+          line 4: strict, stream and failover need replicas = 2
           line 7: the secret MISSING is missing; put MISSING=VALUE into a file for --secrets
           line 8: write only the name of a secret, such as API_KEY; PORT and PONTOON_… are reserved
           line 10: this would overwrite a secret; save its value, and run `pontoon env unset KEY --app shop`
-          line 11: api is no database; list it under links
-          line 12: there is no app or database nothing; add it to the file
-          line 13: shop has no process wroker; deploy it first. It has web
-          line 14: hold_ms is 70000; it must be from 0 to 60000
-          line 15: there is no key compres; there are affinity, body_bytes, compress, error_page, first_byte_ms, head_bytes, hold_ms, hsts_seconds, http2, https_only, idle_ms, maintenance, maintenance_page, rate, retry_statuses, retry_unsafe, servo_requests, slow_start_ms
-          line 16: the job has the schedule "often", which is not valid: it needs five fields. Write minute, hour, day, month and weekday, as in "0 3 * * *"
-          line 18: nowhere is not a folder; correct the path"#]]
+          line 11: the domain new.example.org is also listed for new; remove one of them
+          line 13: nowhere is not a folder; correct the path
+          line 14: the domain shop.example.org belongs to shop; --prune moves it"#]]
     .assert_eq(&planned(text, &args(), &running(SHOP)).check().unwrap_err().to_string());
 }
 
@@ -113,23 +103,61 @@ fn an_unknown_key_is_named_with_its_line_and_no_line_is_quoted() {
 }
 
 #[test]
-fn changes_restart_an_app_together_or_are_refused() {
-    let edited = SHOP.replace("[\"KEY\"]", "[\"KEY\", \"NEW\"]\nlinks.api = \"api\"").replace("256M", "1G");
-    let plan = planned(&edited, &args(), &running(SHOP));
+fn a_domain_moves_after_the_deploy_and_before_its_former_app_goes() {
+    let (folder, prune) = (tempfile::tempdir().unwrap(), FileArgs { prune: true, ..args() });
+    let plan_of = |text: &str| {
+        let text = format!("project = 'shop'\n[apps.new]\nsource = {:?}\n{text}", folder.path());
+        let current = running("project = 'shop'\n[apps.old]\ndomains = ['shop.example.org', '*.example.net']");
+        changes(&planned(&text, &prune, &current)).replace(folder.path().to_str().unwrap(), "FOLDER")
+    };
     expect![[r#"
-        shop: scale web to 1G of memory (restarts it)
-        shop: link api to api (restarts it)
-        shop: set the secrets NEW (restarts it)
+        new: create the app
+        new: prepare for the domain shop.example.org
+        new: deploy FOLDER
+        new: take over the domain shop.example.org from old
+        old: remove the app
     "#]]
-    .assert_eq(&changes(&plan));
-    assert!(matches!(&plan.changes[1].action, Action::Links(links) if !links.stage));
-    assert!(!serde_json::to_string(&plan).unwrap().contains("for all"));
-
-    let with_build = edited.replace("links.api", "settings.health = \"/up\"\nlinks.api");
+    .assert_eq(&plan_of("domains = ['shop.example.org']"));
+    // A path, or a name below a wildcard, takes requests from the other app too.
     expect![[r#"
-        pontoon-project.toml cannot be applied; nothing was changed
-          line 9: shop would restart twice; change its settings in an apply of its own"#]]
-    .assert_eq(&planned(&with_build, &args(), &running(SHOP)).check().unwrap_err().to_string());
+        new: create the app
+        new: prepare for the domain a.example.net
+        new: add the domain unused.example.com
+        new: deploy FOLDER
+        new: add the domain a.example.net
+        new: add the domain shop.example.org/api
+        old: remove the domain *.example.net
+    "#]]
+    .assert_eq(&plan_of(
+        "domains = ['shop.example.org/api', 'a.example.net', 'unused.example.com']
+        [apps.old]
+        domains = ['shop.example.org']",
+    ));
+    let scaled_down = plan_of("domains = ['shop.example.org', '*.example.net']\n[apps.old]\nscale.web = 0");
+    assert!(scaled_down.ends_with("from old\nold: scale web to 0 servos\n"), "{scaled_down}");
+}
+
+#[test]
+fn changes_restart_an_app_together_or_are_refused() {
+    let checked = |text: &str| {
+        let (wanted, current) = (Wanted::parse(text, BTreeMap::new(), &args()).unwrap(), running(SHOP));
+        let mut plan = plan(&wanted, &current);
+        // As a dry run would say.
+        plan.changes.iter_mut().for_each(|change| change.restarts = true);
+        super::super::dry_run::check_restarts(&wanted, &current, &mut plan);
+        plan.check().map_err(|error| error.to_string())
+    };
+    let edited = SHOP.replace("[\"KEY\"]", "[\"KEY\"]\nlinks.api = \"api\"").replace("256M", "1G");
+    assert_eq!(checked(&edited), Ok(()));
+    let refused = checked(&edited.replace("links.api", "settings.health = \"/up\"\nlinks.api")).unwrap_err();
+    assert!(refused.ends_with("line 9: shop would restart twice; change its settings in an apply of its own"));
+}
+
+#[test]
+fn a_plan_shows_no_secret() {
+    let plan = planned(&SHOP.replace("[\"KEY\"]", "[\"KEY\", \"NEW\"]"), &args(), &running(SHOP));
+    assert_eq!(changes(&plan), "shop: set the secrets NEW\n");
+    assert!(!serde_json::to_string(&plan).unwrap().contains("for all"));
 }
 
 #[test]
@@ -139,33 +167,23 @@ fn what_the_file_omits_stays_and_pruning_removes_no_data() {
     assert_eq!(changes(&planned(text, &args(), &current)), "");
     expect![[r#"
         Changes to shop:
+          shop: remove the attachment DATABASE_URL
           shop: remove the domain shop.example.org
-          shop: remove the attachment DATABASE_URL (restarts it)
           api: remove the app
 
         Not in the file, and kept:
           shop: the secret KEY; only `pontoon env unset` removes it
           the database shop-db; only `pontoon db remove` removes it
           the app files, which has volumes; only `pontoon app remove` removes it
-
-        If a site is lost afterwards (an estimate; see `pontoon status --sites`):
-          shop keeps serving, and loses the requests in flight
     "#]]
     .assert_eq(&planned(text, &FileArgs { prune: true, ..args() }, &current).to_string());
 }
 
 #[test]
-fn staging_gets_its_own_names_and_nothing_of_production() {
+fn staging_gets_its_own_names_and_secrets() {
     let project = "shop-staging".parse().unwrap();
     let current = Current { file: Current::without_project(&project).file, facts: BTreeMap::new(), ..running(SHOP) };
     let staging = FileArgs { project: Some(project), ..args() };
-    let without_database = SHOP.replace("[databases.shop-db]", "[databases.other]");
-    expect![[r#"
-        pontoon-project.toml cannot be applied; nothing was changed
-          line 9: shop-db belongs to shop, which shop-staging must not use; add it to the file
-          line 11: the domain shop.example.org belongs to shop; choose another one, or leave all domains out with --no-domains"#]]
-    .assert_eq(&planned(&without_database, &staging, &current).check().unwrap_err().to_string());
-
     let plan = planned(&format!("{SHOP}secrets = [\"KEY\"]"), &FileArgs { no_domains: true, ..staging }, &current);
     expect![[r#"
         shop-staging-db: create an empty postgres database
@@ -178,22 +196,17 @@ fn staging_gets_its_own_names_and_nothing_of_production() {
     "#]]
     .assert_eq(&changes(&plan));
     let values = plan.changes.iter().filter_map(|change| match &change.action {
-        Action::Secrets(values) => Some(values["KEY"].as_str()),
+        Action::Request(AppChange::Secrets(values)) => Some(values["KEY"].as_str()),
         _ => None,
     });
     assert_eq!(Vec::from_iter(values), ["for all", "its own"]);
 }
 
 #[test]
-fn a_hidden_command_is_no_change_and_an_existing_link_is_checked_too() {
+fn a_hidden_command_is_no_change() {
     let text = "project = 'shop'\n[apps.api]\njobs.mail = { schedule = '@daily', command = 'true' }\n";
     let (mut current, api) = (running(&text.replace("true", "(hidden)")), "api".parse::<AppName>().unwrap());
     assert_eq!(planned(text, &args(), &current).changes.len(), 1);
     current.facts.get_mut(&api).unwrap().variables = None;
     assert_eq!(changes(&planned(text, &args(), &current)), "");
-
-    let link = file::Link::Process { app: api.clone(), process: "nope".parse().unwrap() };
-    current.facts.get_mut(&api).unwrap().links.insert("own".into(), link.link());
-    let plan = planned(&format!("{text}links.own = {{ app = 'api', process = 'nope' }}"), &args(), &current);
-    assert!(plan.check().unwrap_err().to_string().contains("line 4: api has no such process"));
 }

@@ -64,6 +64,7 @@ pub(super) fn of(endpoint: Endpoint) -> Option<&'static str> {
         RemoveMember => "remove {user} from the project {project}",
         DestroyProject => "destroy the project {project}[{.volumes=true} with its volumes]",
         DeployProject => "submit a compose file for the project {project}[{.dry_run=true} as a dry run]",
+        DryRunProject => "try changes of the project {project} in a dry run",
         CancelProjectDeploy => "cancel the deploy of the project {project}",
         DeployTemplate => {
             "submit [the template {.template}|a template] for the project {project}[{.dry_run=true} as a dry run]"
@@ -71,6 +72,8 @@ pub(super) fn of(endpoint: Endpoint) -> Option<&'static str> {
         PutTemplateSource => "save the template catalogue {source}",
         RemoveTemplateSource => "remove the template catalogue {source}",
         AddDomain => "add [the domain {.domain}|a domain] to {app}",
+        MoveDomain => "move [the domain {.domain}|a domain][ from {.from}] to {app}",
+        AwaitDomain => "prepare {app} for [the domain {.domain}|a domain]",
         RemoveDomain => "remove [the domain {.domain}|a domain] from {app}",
         SetBaseDomain => "change the base domain[ to {.base_domain}]",
         SetNameServers => "[{.on=true}turn on|{.on=false}turn off|change] the balancers' name servers",

@@ -79,7 +79,8 @@ pub(super) fn gap_of(
             (GapKind::Data, Critical, what, Some(step))
         }
     };
-    let message = format!("{app} {what}{}", if severity == Critical { dependents(state, app) } else { String::new() });
+    let users = if severity == Critical { dependents(state, app, failure) } else { String::new() };
+    let message = format!("{app} {what}{users}");
     Gap { next_step, loses_writes_since: lost_since(effect).map(|at| at.0), ..gap(kind, severity, app, message) }
 }
 
@@ -152,10 +153,10 @@ fn protection(state: &State, app: &AppName, failure: &Failure<'_>) -> String {
 }
 
 /// The apps outside its group that have a link to it.
-fn dependents(state: &State, owner: &AppName) -> String {
+fn dependents(state: &State, owner: &AppName, failure: &Failure<'_>) -> String {
     let own = state.apps_of_owner(owner);
     let linked =
         own.iter().flat_map(|app| state.links_to(app)).filter(|(app, _, link)| !own.contains(app) && !link.standby);
-    let names = BTreeSet::from_iter(linked.map(|(app, ..)| app.as_str()));
+    let names = BTreeSet::from_iter(linked.filter(|(app, ..)| (failure.concerns)(app)).map(|(app, ..)| app.as_str()));
     if names.is_empty() { String::new() } else { format!(". It is used by {}", Vec::from_iter(names).join(", ")) }
 }

@@ -35,7 +35,11 @@ pub(super) async fn resolve(state: &State) -> Resolved {
         .map(|row| row.domain.host().to_owned())
         .chain(default)
         .chain(state.edge().dashboard().map(|address| address.host.clone()));
-    let names: BTreeSet<String> = names.filter(|name| !format!(".{name}").ends_with(".localhost")).collect();
+    resolve_names(names.collect()).await
+}
+
+pub(super) async fn resolve_names(mut names: BTreeSet<String>) -> Resolved {
+    names.retain(|name| !format!(".{name}").ends_with(".localhost"));
     let deadline = Instant::now() + TIMEOUT;
     let look_up = |name: String| async move {
         let found = match Instant::now() < deadline {

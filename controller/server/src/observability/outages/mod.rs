@@ -2,6 +2,7 @@
 
 pub(crate) mod apps;
 mod domains;
+pub(crate) mod project;
 mod remedies;
 #[cfg(test)]
 mod tests;
@@ -20,7 +21,7 @@ use pontoon_api::problems::Severity::{self, Critical};
 use pontoon_api::states::{ControllerRole, GapKind};
 use pontoon_core::State;
 use pontoon_core::what_if::outage;
-use pontoon_model::{HostName, HostState, SiteName, Timestamp};
+use pontoon_model::{AppName, HostName, HostState, SiteName, Timestamp};
 
 use super::problems::MachineReports;
 use super::status;
@@ -62,6 +63,8 @@ pub(crate) async fn examiner(api: Api, state: Arc<State>) -> impl FnOnce() -> Ou
 struct Failure<'a> {
     site: &'a SiteName,
     host: Option<&'a HostName>,
+    /// The apps that gaps may name.
+    concerns: &'a dyn Fn(&AppName) -> bool,
 }
 
 impl Failure<'_> {
@@ -81,12 +84,17 @@ impl Failure<'_> {
     }
 }
 
-fn examine(state: &State, reports: &MachineReports, names: &Resolved, now: Timestamp) -> Outages {
+/// Their sites and names.
+fn machines<'a>(state: &'a State, reports: &'a MachineReports) -> BTreeSet<(&'a SiteName, &'a str)> {
     let controllers = reports.controllers.iter().filter(|row| row.role != ControllerRole::Removed);
-    let machines: BTreeSet<(&SiteName, &str)> = (controllers.map(|row| (&row.site, row.name.as_str())))
+    (controllers.map(|row| (&row.site, row.name.as_str())))
         .chain(state.hosts_that_belong().map(|host| (&host.site, host.name.as_str())))
         .chain(state.balancers().map(|row| (&row.site, row.name.as_str())))
-        .collect();
+        .collect()
+}
+
+fn examine(state: &State, reports: &MachineReports, names: &Resolved, now: Timestamp) -> Outages {
+    let machines = machines(state, reports);
     let (mut outages, mut unchecked) = (Vec::new(), names.unchecked(state));
     let is_small = state.hosts_that_belong().count() <= MOST_HOSTS;
     unchecked
@@ -95,7 +103,7 @@ fn examine(state: &State, reports: &MachineReports, names: &Resolved, now: Times
         let has_several = machines.iter().filter(|(other, _)| *other == site).count() > 1;
         let hosts = state.hosts_that_belong().filter(|host| host.site == *site && is_small && has_several);
         for host in [None].into_iter().chain(hosts.map(|host| Some(&host.name))) {
-            let failure = Failure { site, host };
+            let failure = Failure { site, host, concerns: &|_| true };
             let (is_down, mut gaps) =
                 (failure.has_happened(state, reports), gaps(state, reports, names, &failure, now));
             if machines.len() == 1 {
@@ -129,7 +137,7 @@ fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Fai
         _ => gaps.extend(names.gaps(state, failure)),
     }
     let effects = outage::effects(state, &outage, now);
-    gaps.extend(effects.iter().map(|(app, effect)| {
+    gaps.extend(effects.iter().filter(|(app, _)| (failure.concerns)(app)).map(|(app, effect)| {
         let gap = apps::gap_of(state, app, effect, outage.has_quorum, failure, now);
         let Some(remedy) = remedies::of(state, app, effect, &reports.volumes) else { return gap };
         Gap {

@@ -10,7 +10,9 @@ use serde_json::{Map, Value, json};
 use crate::endpoint::Endpoint;
 use crate::error::ErrorBody;
 use crate::list::{ListQuery, Listed};
-use crate::media::{Archive, Binary, Events, Git, Lines, List, Log, Progress, PushEvent, Tar, Text, WebSocket};
+use crate::media::{
+    Archive, Binary, Changes, Events, Git, Lines, List, Log, Progress, PushEvent, Tar, Text, WebSocket,
+};
 use crate::observability::logs::{LogFilter, LogLine};
 use crate::query::{ConsistencyQuery, Parameters};
 use crate::schema::{inline_schema, portable};
@@ -210,6 +212,12 @@ pub(crate) trait Upload {
 impl Upload for Archive {
     fn describe(operation: &mut Operation<'_>) {
         operation.body = Some(json!({ "required": true, "content": bytes() }));
+    }
+}
+
+impl Upload for Changes {
+    fn describe(operation: &mut Operation<'_>) {
+        Archive::describe(operation);
     }
 }
 

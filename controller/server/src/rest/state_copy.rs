@@ -1,0 +1,43 @@
+//! A state for a dry run. Commands are applied to it as to the real one, but enter no log.
+
+use std::sync::Arc;
+
+use pontoon_consensus::StateFeed;
+use pontoon_core::{Entry, KeyedCommand, Outcome, State};
+use pontoon_model::{IdempotencyKey, Timestamp};
+use tokio::sync::watch;
+
+/// Clones share the state.
+#[derive(Clone)]
+pub(crate) struct StateCopy(watch::Sender<Arc<State>>);
+
+impl StateCopy {
+    pub(crate) fn of(state: State) -> Self {
+        Self(watch::Sender::new(Arc::new(state)))
+    }
+
+    pub(crate) fn get(&self) -> Arc<State> {
+        self.0.borrow().clone()
+    }
+
+    pub(crate) fn set(&self, state: State) {
+        self.0.send_replace(Arc::new(state));
+    }
+
+    pub(super) fn feed(&self) -> StateFeed {
+        StateFeed::of(self.0.subscribe())
+    }
+
+    /// Applies them as one entry, at `level` or above. Returns their outcomes and its index.
+    pub(super) fn apply(&self, mut commands: Vec<KeyedCommand>, level: u32, time: Timestamp) -> (Vec<Outcome>, u64) {
+        let mut state = self.get().at_level(level);
+        let index = state.index() + 1;
+        // Keys that were born at the real index would expire in a long dry run.
+        for (number, command) in (0..).zip(&mut commands) {
+            command.key = IdempotencyKey::born(index - 1, number);
+        }
+        let outcomes = state.apply(index, &Entry { time, commands });
+        self.set(state);
+        (outcomes, index)
+    }
+}
