@@ -56,6 +56,8 @@ sub adapt {
     $has_created = 1;
     $in_rows = /^COPY\b.*\sFROM\s+stdin\b/is;
     s/^CREATE SCHEMA ($name);/CREATE SCHEMA IF NOT EXISTS $1;/;
+    # It has a schema of its own, whichever the dump names, and cannot be created again under the name of this database.
+    s/^(CREATE EXTENSION) (?:IF NOT EXISTS )?("?pg_cron"?)(?: WITH SCHEMA $name)?;/$1 IF NOT EXISTS $2;/i;
     if ($is_pg_dump && /^CREATE EXTENSION IF NOT EXISTS ($name) WITH SCHEMA ($name);/ && $2 !~ /pg_catalog/ && !$extensions{$1}++) {
         # The database may have it in another schema, and some dumps do not create this one.
         return "DROP EXTENSION IF EXISTS $1 CASCADE; CREATE SCHEMA IF NOT EXISTS $2; $_";

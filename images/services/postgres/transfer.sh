@@ -52,6 +52,8 @@ advise() {
         echo "${line/#psql:<stdin>:/line }"
         case $line in
             *'out of memory'*) advice="A row is too large for the service's memory; add some with: pontoon scale --memory 1G --app SERVICE" ;;
+            *'extension "pg_cron" is not available'* | *'parameter "cron.database_name"'* | *'can only create extension in database'*)
+                advice="Enable pg_cron first, with: pontoon db extension ${PONTOON_APP:-SERVICE} pg_cron" ;;
             *'extension "'*'" is not available'*) advice="Install the extension with: pontoon db update SERVICE --extension NAME" ;;
             *'role "'*'" does not exist'*) advice="Create that role first, with: pontoon db connect ${PONTOON_APP:-SERVICE}" ;;
             *'pg_restore: error: could not read from input'*) advice="The dump is truncated; get it again" ;;
@@ -83,6 +85,8 @@ export_dump() { # FORMAT
     report_left_out </tmp/left-out
 }
 
+has_cron() { [ -n "$(in_database "$1" -c "SELECT 1 FROM pg_extension WHERE extname = 'pg_cron'")" ]; } # DATABASE
+
 has_objects() { # DATABASE
     local found
     found=$(in_database "$1" <<'SQL'
@@ -96,7 +100,7 @@ SELECT EXISTS (SELECT FROM pg_largeobject_metadata) OR EXISTS (
 )
 SQL
     ) || exit
-    [ "$found" = t ]
+    [ "$found" = t ] || { has_cron "$1" && [ -n "$(in_database "$1" -c 'SELECT 1 FROM cron.job LIMIT 1')" ]; }
 }
 
 drop_staging() { sql -c 'SET client_min_messages = warning' -c "DROP DATABASE IF EXISTS $staging (FORCE)"; }
@@ -113,8 +117,28 @@ FROM pg_database, to_json(pg_database) AS fields, coalesce(fields->>'datlocale',
 WHERE datname = 'app' \gexec
 SQL
     in_database $staging --file database.sql >/dev/null
+    # Some, such as pg_cron, insist on the database's name. Only this transaction sees it under that name.
     in_database app -c "SELECT format('CREATE EXTENSION IF NOT EXISTS %I CASCADE;', extname) FROM pg_extension ORDER BY oid" |
-        sql --dbname $staging -c 'SET client_min_messages = warning' --file -
+        sql --dbname $staging --single-transaction -c 'SET client_min_messages = warning' \
+            -c "$(renaming app pontoon_live) $(renaming $staging app)" --file - \
+            -c "$(renaming app $staging) $(renaming pontoon_live app)"
+}
+
+# ALTER DATABASE would need all sessions to end.
+renaming() { echo "UPDATE pg_catalog.pg_database SET datname = '$2' WHERE datname = '$1';"; } # FROM TO
+
+# Jobs name a database and a role of the server that they came from.
+adopt_cron_jobs() {
+    has_cron $staging || return 0
+    in_database $staging <<'SQL'
+GRANT USAGE ON SCHEMA cron TO app;
+UPDATE cron.job SET username = 'app' WHERE username NOT IN (SELECT rolname FROM pg_roles);
+-- Of several databases, a dump does not say which was its own.
+UPDATE cron.job SET database = 'app' WHERE (SELECT count(DISTINCT database) FROM cron.job) = 1
+    AND database NOT IN (SELECT datname FROM pg_database WHERE datname NOT IN ('postgres', current_database()));
+SELECT DISTINCT format('warning: jobs of pg_cron name the missing database %I; correct them in cron.job', database)
+    FROM cron.job WHERE database NOT IN (SELECT datname FROM pg_database);
+SQL
 }
 
 load_sql() {
@@ -204,6 +228,7 @@ import() { # replace|if-empty LOADER
     "$2"
     PGOPTIONS="$without_limits -c client_min_messages=warning" sql --dbname $staging -c 'DROP SCHEMA IF EXISTS _heroku CASCADE' \
         --file hand-over.sql -c 'ANALYZE'
+    adopt_cron_jobs
     # Heroku keeps extensions in that schema, and apps expect to find them.
     search_path=$(sql --dbname $staging -c "SELECT '\"\$user\", public, heroku_ext' FROM pg_namespace WHERE nspname = 'heroku_ext'")
     check_empty "$1"
