@@ -35,6 +35,7 @@ def main() -> None:
             "settings": lambda: cluster.settings(visitor, folder, [int(pid) for pid in controllers]),
             "sources": lambda: cluster.sources(visitor, folder),
             "picked": lambda: cluster.picked(visitor, folder),
+            "uploads": lambda: data.uploads(visitor),
             "first-day": lambda: data.first_day(visitor, folder),
             "service": lambda: data.service(visitor, folder),
             "standby": lambda: data.add_standby(visitor),

@@ -93,6 +93,28 @@ fn a_service_is_created_restored_and_destroyed_in_a_browser() -> Result<()> {
 }
 
 #[test]
+fn a_cancelled_upload_replaces_nothing_and_a_downloaded_snapshot_can_be_imported() -> Result<()> {
+    let what = "uploads in a browser";
+    let Some(python) = driver_or_skip(what).filter(|_| skip::root_or_skip(what)) else { return Ok(()) };
+    let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    let sql = |query| cluster.run(&["db", "connect", "db", "--", "-Atc", query])?.ok();
+    let in_app = |command| cluster.run(&["exec", "--app", "files", command])?.ok();
+    cluster.run(&["db", "create", "postgres", "db"])?.ok()?;
+    sql("CREATE TABLE kept AS SELECT 42")?;
+    let source = app::copy_of("procfile-hello", folder.path())?;
+    std::fs::write(source.join("pontoon.toml"), "[volumes]\ndata = { path = \"/data\" }")?;
+    cluster.run(&["deploy", &source.to_string_lossy(), "--app", "files"])?.ok()?;
+    in_app("mkdir /data/photos && echo kept >/data/photos/a")?;
+    run(&python, &cluster, &source, "uploads")?;
+    ensure!(sql("TABLE kept")?.trim() == "42");
+    until("the app to have its files", Duration::from_secs(60), || {
+        let files = in_app("grep -r '' /data")?;
+        ensure!(files.trim() == "/data/photos/a:kept", "{files}");
+        Ok(())
+    })
+}
+
+#[test]
 fn databases_of_a_lost_host_come_back_in_a_browser_with_their_last_writes() -> Result<()> {
     let what = "recovery in a browser";
     let Some(python) = driver_or_skip(what).filter(|_| skip::root_or_skip(what)) else { return Ok(()) };

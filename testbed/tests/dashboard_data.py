@@ -1,11 +1,14 @@
 """Apps with databases. dashboard.py runs these."""
 
+import re
+import tarfile
 import time
 from datetime import UTC, datetime
 from pathlib import Path
 
 from dashboard_apps import create
 from dashboard_cluster import server
+from playwright.sync_api import expect
 from visitor import IMAGE_PATIENCE, MARKUP, Visitor
 
 # Several times the window of a terminal session.
@@ -160,3 +163,40 @@ def lost_host(visitor: Visitor) -> None:
         visitor.in_dialog(button)
         visitor.until(outcome, IMAGE_PATIENCE)
     visitor.until("State ready")
+
+
+def cancel_upload(visitor: Visitor, button: str, fields: dict[str, str], key: str) -> None:
+    """Sends a dialog's form over a slow line, and closes the dialog meanwhile."""
+    line = visitor.page.context.new_cdp_session(visitor.page)
+    speed = {"offline": False, "latency": 0, "downloadThroughput": -1}
+    line.send("Network.enable")
+    line.send("Network.emulateNetworkConditions", {**speed, "uploadThroughput": 100_000})
+    visitor.in_dialog(button, fields)
+    visitor.page.wait_for_timeout(3_000)
+    with visitor.page.expect_event("requestfailed", lambda request: request.method == "POST", timeout=10_000):
+        visitor.page.locator("dialog[open] .close").press(key)
+    line.send("Network.emulateNetworkConditions", {**speed, "uploadThroughput": -1})
+
+
+def uploads(visitor: Visitor) -> None:
+    """dashboard.rs has made the database `db` and the app `files`, and looks at their data afterwards."""
+    Path("large.sql").write_text("create table other ();\n" + "select 1;\n" * 300_000)
+    Path("large").write_bytes(bytes(3_000_000))
+    with tarfile.open("large.tar", "w") as archive:
+        archive.add("large")
+    visitor.open("/apps/db/data")
+    cancel_upload(visitor, "Import", {"Replace all its data, if it is not empty": "on", "Or a dump": "large.sql"}, "Enter")
+    visitor.open("/operations")
+    visitor.until("importing into db")
+    expect(visitor.page.get_by_role("row", name="importing into db")).to_contain_text(re.compile("cancelled|failed"), timeout=60_000)
+    visitor.open("/apps/files/data")
+    cancel_upload(visitor, "Import into data", {"Archive": "large.tar"}, "Escape")
+    visitor.send("Take a snapshot")
+    visitor.until("Restore snapshot")
+    visitor.open(visitor.page.locator("a[href*='files?snapshot']").first.get_attribute("href"))
+    with visitor.page.expect_download() as download:
+        visitor.page.get_by_role("link", name="Download all").press("Enter")
+    download.value.save_as("all.tar.zst")
+    visitor.open("/apps/files/data")
+    visitor.in_dialog("Import into data", {"Archive": "all.tar.zst"})
+    visitor.until("finished importing")

@@ -76,6 +76,36 @@ async function goOn(form, next) {
     if (next !== location.pathname) offerOutcome(next);
 }
 
+// Closing its dialog aborts an upload. Once the last byte is sent, that could no longer stop its effect, so the dialog
+// stays. Unlike fetch, XMLHttpRequest tells when that is. It has no time limit; the controller ends one that stalls.
+function upload(form, data) {
+    const [request, dialog, over] = [new XMLHttpRequest(), form.closest("dialog"), new AbortController()];
+    const cancel = dialog?.querySelector(".close");
+    let isSent = false;
+    request.upload.onload = () => {
+        isSent = true;
+        cancel?.toggleAttribute("inert", true);
+    };
+    dialog?.addEventListener("cancel", (event) => isSent && event.preventDefault(), { signal: over.signal });
+    dialog?.addEventListener("close", () => isSent || request.abort(), { signal: over.signal });
+    return new Promise((resolve) => {
+        const answer = () => ({
+            ok: request.status < 300,
+            next: request.getResponseHeader("Pontoon-Location"),
+            page: new DOMParser().parseFromString(request.responseText, "text/html"),
+        });
+        request.onload = () => resolve(answer());
+        request.onerror = () => resolve({});
+        request.onabort = () => resolve({ isCancelled: true });
+        request.open("POST", form.getAttribute("action"));
+        request.setRequestHeader("Pontoon-Script", "1");
+        request.send(data);
+    }).finally(() => {
+        over.abort();
+        cancel?.removeAttribute("inert");
+    });
+}
+
 document.addEventListener("submit", async (event) => {
     const form = event.target;
     if (!form.matches(".form")) return;
@@ -83,11 +113,11 @@ document.addEventListener("submit", async (event) => {
     if (form.ariaBusy) return;
     form.ariaBusy = "true";
     const data = new FormData(form, event.submitter);
-    // An upload takes as long as it is large; the controller ends one that stalls.
-    const sending = form.enctype.startsWith("multipart/") ? { body: data } : { body: new URLSearchParams(data), signal: AbortSignal.timeout(300_000) };
-    const { ok, next, page } = await ask(form.getAttribute("action"), { method: "POST", ...sending }).catch(() => ({}));
+    const post = () => ask(form.getAttribute("action"), { method: "POST", body: new URLSearchParams(data), signal: AbortSignal.timeout(300_000) });
+    const { ok, next, page, isCancelled } = await (form.enctype.startsWith("multipart/") ? upload(form, data) : post()).catch(() => ({}));
     if (next) return goOn(form, next).catch(() => location.assign(next));
     form.ariaBusy = null;
+    if (isCancelled) return form.removeAttribute("data-edited");
     const [fresh, refusal] = [page?.getElementById(form.getAttribute("id")), page?.querySelector(".refusal")];
     if (fresh) return showReturned(form, fresh);
     if (ok && !refusal) return showResult(page);

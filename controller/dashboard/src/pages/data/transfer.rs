@@ -108,6 +108,7 @@ async fn import_dump(mut form: Submitted, Path(app): Path<AppName>, request: Req
         .operation;
     let id = id.ok_or_else(|| Failure::internal("the import has no operation"))?;
     let api = &form.api;
+    let mut unsent = Unsent(Some((api.clone(), id)));
     let Some(input) = poll(api, id, START_TIMEOUT, |operation| operation.input.is_some()).await?.input else {
         return operations::follow(Some(id));
     };
@@ -117,7 +118,20 @@ async fn import_dump(mut form: Submitted, Path(app): Path<AppName>, request: Req
     if sent.is_err() && poll(api, id, REASON_TIMEOUT, |_| false).await?.state == OperationState::Running {
         sent?;
     }
+    unsent.0 = None;
     operations::follow(Some(id))
+}
+
+/// Cancels an import whose upload has broken off. Otherwise it would wait for its dump, and keep the next one out.
+struct Unsent(Option<(Api, OperationId)>);
+
+impl Drop for Unsent {
+    fn drop(&mut self) {
+        if let Some((api, id)) = self.0.take() {
+            // Refused if it has ended.
+            pontoon_kit::spawn(async move { api.send(call::cancel_operation(id)).await });
+        }
+    }
 }
 
 /// The operation once it has ended or `is_ready`, or else after `limit`.
@@ -169,14 +183,23 @@ async fn files(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
             td { div.actions { a.button href=(to("archive", &path)) { "Download" } } }
         }
     });
+    // An import takes the files of one volume, without its folder.
+    let whole = match &files[..] {
+        _ if !chosen.path.is_empty() => Some(&chosen.path),
+        [only] => Some(&only.name),
+        _ => None,
+    };
     let actions = html! {
         @if !chosen.path.is_empty() { a.button href=(to("files", chosen.path.rsplit_once('/').unwrap_or_default().0)) { "Up" } }
-        a.button href=(to("archive", &chosen.path)) { "Download all" }
+        @if let Some(path) = whole { a.button href=(to("archive", path)) { "Download all" } }
     };
     let title = format!("Snapshot {}: /{}", chosen.snapshot, chosen.path);
-    Ok(Page::of_app(&app, Tab::Data)
-        .without_updates()
-        .show(card(&title).about("Downloads are tar.zst archives.").action(actions).show(list)))
+    Ok(Page::of_app(&app, Tab::Data).without_updates().show(
+        card(&title)
+            .about("Downloads are tar.zst archives. That of a volume can be imported into it.")
+            .action(actions)
+            .show(list),
+    ))
 }
 
 async fn export_files(api: Api, Path(app): Path<AppName>) -> Answer<Response> {
