@@ -28,6 +28,7 @@ impl State {
         let mut trial = self.clone();
         let mut notes = trial.undelete(command)?;
         rules::check(self, &trial)?;
+        notes.extend(self.notes_on_unrecorded_files(command.deletion, &trial));
         notes.dedup();
         Ok(notes)
     }

@@ -207,3 +207,34 @@ fn the_backup_of_a_namesake_is_named_and_does_not_stay_the_newest() {
     let plan = pontoon_core::operations::steps::undelete(&world.state, &deletion, vec![name("db")], author);
     assert_eq!(plan.steps.last(), Some(&operations::Step::BackUp { service: name("db") }));
 }
+
+#[test]
+fn volumes_that_were_replaced_since_a_removal_by_version_1_0_are_named() {
+    for (level, is_replaced) in [6, 7].into_iter().flat_map(|level| [(level, false), (level, true)]) {
+        let mut world = cluster_at(6, &["a/east"]);
+        let deploy = |world: &mut World| {
+            world.apply(CreateApp { name: name("notes") }).unwrap();
+            let volumes = [("data".into(), VolumeSettings { path: "/data".into(), ..Default::default() })].into();
+            let settings = ReleaseSettings { volumes, in_place: Some(true), ..Default::default() };
+            world.build_with(&name("notes"), HealthCheck::default(), settings).unwrap();
+            world.converge();
+        };
+        deploy(&mut world);
+        let deletion = destroy(&mut world, "notes");
+        world.tick(Duration::from_secs(60));
+        if is_replaced {
+            deploy(&mut world);
+            world.apply(BeginImport { app: name("notes"), volume: "data".into() }).unwrap();
+            let action = VolumeAction::Import { volume: "data".into(), generation: world.state.index() };
+            world.apply(StartVolumeTask::new(name("notes"), action)).unwrap();
+            let task = world.state.volume_task(&name("notes")).unwrap().clone();
+            crate::operations::finish_task(&mut world, &name("notes"), &task);
+            destroy(&mut world, "notes");
+        }
+        if level > 6 {
+            world.apply(RaiseFeatureLevel { to: level }).unwrap();
+        }
+        let notes = world.state.preview_undelete(&Undelete::new(deletion)).unwrap().join(". ");
+        assert_eq!(notes.contains("the volume data of notes"), is_replaced, "{notes}");
+    }
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use pontoon_model::{AppName, Deleted, Deletion, DeletionId};
 
-use crate::state::State;
+use crate::state::{State, Trashed};
 use crate::trash::Notes;
 
 impl State {
@@ -42,6 +42,34 @@ impl State {
             })
         };
         self.live_release(app).into_iter().flat_map(|live| live.settings.volumes.keys()).filter_map(note).collect()
+    }
+
+    /// Version 1.0 has not recorded the folders that an app left. One that is older than the app's last deployment was
+    /// among them, unless files have been set aside since.
+    pub(in crate::trash) fn notes_on_unrecorded_files(&self, id: DeletionId, restored: &Self) -> Notes {
+        let Some(Trashed { deletion, rows }) = self.trash.get(&id).map(|item| &**item) else { return Notes::new() };
+        let last_known = rows.deployments().map(|row| row.version).max().unwrap_or_default();
+        let mut notes = BTreeSet::new();
+        for app in rows.apps.keys().filter(|_| deletion.folders.is_empty()) {
+            let owner = restored.data_owner(app);
+            let mut leftovers = restored.copies_of(owner).into_iter().flat_map(|copies| &copies.leftovers);
+            let has_set_aside = leftovers.any(|one| one.since > deletion.at);
+            let may_differ = |name: &&String| {
+                let now = restored.volumes_of(owner).and_then(|row| row.volumes.get(*name));
+                match (now, rows.volumes_of(owner).and_then(|row| row.volumes.get(*name))) {
+                    (now, Some(then)) => now.is_some_and(|now| now.generation != then.generation),
+                    (now, None) => has_set_aside || now.is_none_or(|now| now.generation > last_known),
+                }
+            };
+            let mounted = restored.live_release(app).into_iter().flat_map(|live| live.settings.volumes.keys());
+            notes.extend(mounted.filter(may_differ).map(|volume| {
+                format!(
+                    "the volume {volume} of {owner} may have been replaced meanwhile; `pontoon volume show --app {app}` \
+                     lists its earlier files"
+                )
+            }));
+        }
+        Vec::from_iter(notes)
     }
 
     pub(super) fn notes_on_successors(&self, deletion: &Deletion, rows: &Self) -> Notes {

@@ -33,11 +33,6 @@ pub fn after_command(cluster: &mut Cluster, before: &State, command: &Command) {
         Command::RemoveVolume(RemoveVolume { app, volume }) => release(cluster, app, volume),
         Command::ForcePrimary(ForcePrimary { app, .. }) => release(cluster, app, "data"),
         Command::Undelete(undelete) => {
-            // Version 1.0 does not record which files an app has left, so no note can say that they were replaced.
-            let item = &cluster.records.trash[&undelete.deletion];
-            if item.is_of_former_level {
-                cluster.records.expected.retain(|(app, _), _| item.apps.values().all(|one| one.identity != *app));
-            }
             let notes = before.preview_undelete(undelete).unwrap();
             let present = Vec::from_iter(cluster.records.identities.apps.values());
             let is_noted = |volume| notes.iter().any(|note| note.contains(&format!("volume {volume}")));

@@ -23,7 +23,9 @@ pub struct Item {
     names: BTreeSet<AppName>,
     /// Where its volumes were.
     hosts: BTreeSet<HostName>,
-    pub is_of_former_level: bool,
+    is_of_former_level: bool,
+    /// How many servos of its project have gone with it.
+    servos: u32,
     revocations: usize,
     /// A rescue begins the next one, without the files that were on hosts.
     epoch: u64,
@@ -94,7 +96,9 @@ pub fn note_deletions(cluster: &mut Cluster, before: &State) {
         let project = deletion.project.as_ref().and_then(|name| records.identities.of_project(name));
         let revocations = records.revoked_passwords.len();
         let (is_of_former_level, epoch) = (state.feature_level() < pontoon_core::level::RULES, state.epoch());
-        let item = Item { project, apps, stores, names, hosts, is_of_former_level, revocations, epoch };
+        let servos_in = |state: &State| deletion.project.as_ref().map_or(0, |name| state.usage_of(name).servos);
+        let servos = servos_in(before).saturating_sub(servos_in(state));
+        let item = Item { project, apps, stores, names, hosts, is_of_former_level, servos, revocations, epoch };
         records.trash.insert(deletion.id, item);
     }
 }
@@ -173,15 +177,29 @@ pub fn check_refusal(cluster: &mut Cluster, deletion: &Deletion, refusal: &Rejec
     });
     let is_elsewhere = |row: &VolumesRow| item.hosts.iter().any(|host| *host != row.host);
     let has_moved = item.names.iter().filter_map(|name| state.volumes_of(name)).any(|row| is_elsewhere(row));
-    let is_rotating = state.apps().any(|app| {
-        let password = state.live_release(&app.name).and_then(|live| live.env.get(ServiceSettings::PASSWORD));
-        password.is_some_and(|running| app.env.get(ServiceSettings::PASSWORD) != Some(running))
-    });
-    if has_moved || is_rotating {
+    if has_moved || is_getting_a_password(state, item) || project.is_some_and(|row| exceeds_quota(state, row, item)) {
         return;
     }
-    let has_quota = project.is_some_and(|project| project.quota != Quota::default());
-    if !has_quota && !is_project_in_the_way && !item.names.iter().any(is_in_use) && !has_foreign_data {
+    if !is_project_in_the_way && !item.names.iter().any(is_in_use) && !has_foreign_data {
         cluster.breaks("a restore is refused only if something is in its way", refusal.message.clone());
     }
+}
+
+/// Whether a database of its apps is being deployed with a new password.
+fn is_getting_a_password(state: &State, item: &Item) -> bool {
+    let linked = item.apps.values().flat_map(|app| &app.parts).filter_map(|part| match part {
+        Part::Named { kind: "link to", name } => state.app(&name.parse().ok()?),
+        _ => None,
+    });
+    linked.filter(|service| service.deployment.is_some()).any(|service| {
+        let password = state.live_release(&service.name).and_then(|live| live.env.get(ServiceSettings::PASSWORD));
+        password.is_some_and(|running| service.env.get(ServiceSettings::PASSWORD) != Some(running))
+    })
+}
+
+fn exceeds_quota(state: &State, project: &Project, item: &Item) -> bool {
+    let exceeds = |used: u32, more: u32, most: Option<u32>| more > 0 && most.is_some_and(|most| used + more > most);
+    let used = state.usage_of(&project.name);
+    exceeds(used.apps, item.apps.len() as u32, project.quota.apps)
+        || exceeds(used.servos, item.servos, project.quota.servos)
 }
