@@ -152,6 +152,21 @@ pub const STORED_STATE: u32 = 8;
 /// From this level on, what is deleted stays in the trash for 48 hours, and a release command has a restore point (decision 0054).
 pub const TRASH: u32 = 6;
 
+/// From this level on a restore point records the databases that its release command can write to.
+pub(crate) const WRITABLE_DATABASES: u32 = 8;
+
+/// From this level on a standby that takes over gets the lock of its primary.
+pub const LOCKS_FOLLOW_DATA: u32 = 8;
+
+/// From this level on an import replaces the keys of Valkey by switching to a new volume (decision 0077).
+pub const VALKEY_IMPORTS: u32 = 8;
+
+/// From this level on an image update restarts the compose services that ask for that.
+pub const DEPENDENT_RESTARTS: u32 = 8;
+
+/// From this level on an upgrade with replicas needs the scripts that look for unlogged tables.
+pub(crate) const CHECKED_UPGRADES: u32 = 8;
+
 /// From this level on apps move to renewed base images, and there is a maintenance window (decision 0055).
 pub const MAINTENANCE: u32 = 6;
 

@@ -3,6 +3,7 @@
 mod data_rollback;
 mod replaced;
 mod target;
+mod transfers;
 
 use std::ops::Range;
 use std::time::Duration;

@@ -445,6 +445,21 @@ fn a_failover_keeps_the_name_and_leaves_the_old_primary_stopped() {
 }
 
 #[test]
+fn a_lock_follows_the_data_to_the_standby() {
+    for is_protected in [true, false] {
+        let mut world = world();
+        service(&mut world, "standby", "c");
+        link(&mut world, "standby", Link { standby: true, ..Link::to(name("db")) });
+        world.apply(ProtectApp { app: name("db"), is_protected }).unwrap();
+        start(&mut world, VolumeAction::Failover { lossless: false }).unwrap();
+        step(&mut world, TaskStep::Halt).unwrap();
+        world.converge();
+        step(&mut world, TaskStep::Promoted).unwrap();
+        assert_eq!(world.apply(DestroyApp { name: name("standby") }).is_err(), is_protected);
+    }
+}
+
+#[test]
 fn a_failover_from_a_running_primary_is_lossless_and_one_that_must_be_is_refused_otherwise() {
     let mut world = world();
     service(&mut world, "standby", "c");

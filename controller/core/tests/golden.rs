@@ -754,7 +754,14 @@ fn project() -> Project {
     Project {
         services: [(
             "web".into(),
-            ProjectService { app, aliases: ["web".into()].into(), is_managed: false, deployed, needs: [].into() },
+            ProjectService {
+                app,
+                aliases: ["web".into()].into(),
+                is_managed: false,
+                deployed,
+                needs: [].into(),
+                restarts_with: [].into(),
+            },
         )]
         .into(),
         variables: [("A".into(), "b".into())].into(),
@@ -769,6 +776,13 @@ fn project() -> Project {
         deploy: Some(deploy),
         ..Project::new(name("shop"), Timestamp(8))
     }
+}
+
+fn deploy_project_with_restarts() -> DeployProject {
+    let mut deploy = deploy_project();
+    deploy.services.retain(|_, plan| plan.action == ServiceAction::Keep);
+    deploy.services.values_mut().for_each(|plan| plan.restarts_with = ["db".into()].into());
+    deploy
 }
 
 fn deploy_project() -> DeployProject {
@@ -791,6 +805,7 @@ fn deploy_project() -> DeployProject {
         aliases: ["web".into()].into(),
         domains: vec![domain()],
         action,
+        restarts_with: [].into(),
     });
     let Project { name, variables, template, .. } = project();
     let services = ('a'..).map(String::from).zip(plans).collect();
@@ -1318,6 +1333,7 @@ fn commands_with_later_fields() -> Vec<Command> {
         }
         .into(),
         NoteDrill { operation: OperationId(1), measured: Measured { probes: vec![visits], ..measured() } }.into(),
+        deploy_project_with_restarts().into(),
     ]
 }
 
@@ -1563,6 +1579,7 @@ fn golden_bytes_of_every_row() {
         phase,
         user: None,
         restore_point: None,
+        writable: None,
         superseded_by: None,
         replaces_unhealthy: false,
         base_images: BaseImages::Current,
@@ -1573,6 +1590,8 @@ fn golden_bytes_of_every_row() {
     let superseded_by = Some(DeploymentId(9));
     row(&mut text, "Deployment.superseded_by", &Deployment { superseded_by, ..deployment.clone() });
     row(&mut text, "Deployment.replaces_unhealthy", &Deployment { replaces_unhealthy: true, ..deployment.clone() });
+    let writable = Some([name("db")].into());
+    row(&mut text, "Deployment.writable", &Deployment { writable, ..deployment.clone() });
     row(&mut text, "Deployment.restore_point", &Deployment { restore_point: Some(Timestamp(5)), ..deployment.clone() });
     let phase = Phase::Releasing { servo: Some(ServoId(3)) };
     row(&mut text, "Deployment", &Deployment { phase, ..deployment.clone() });
@@ -1661,6 +1680,8 @@ fn golden_bytes_of_every_row() {
     let mut ordered = project();
     ordered.services.values_mut().for_each(|service| service.needs = ["db".into()].into());
     row(&mut text, "Project.needs", &ordered);
+    ordered.services.values_mut().for_each(|service| service.restarts_with = ["db".into()].into());
+    row(&mut text, "Project.restarts_with", &ordered);
     let dumps = vec![Dump { app: name("db"), state: DumpState::Unverified, error: Some("why".into()) }];
     let snapshots = vec![VolumeSnapshot { dumps, is_requested: true, archived_lsn: Some(7), ..snapshot() }];
     row(

@@ -146,7 +146,13 @@ fn compose_with_database() -> Vec<StepCommand> {
     let plan = |alias: &str, app: &AppName, action| {
         (
             alias.to_owned(),
-            ServicePlan { app: app.clone(), aliases: [alias.into()].into(), domains: Vec::new(), action },
+            ServicePlan {
+                app: app.clone(),
+                aliases: [alias.into()].into(),
+                domains: Vec::new(),
+                action,
+                restarts_with: [].into(),
+            },
         )
     };
     let action = ServiceAction::Deploy(Box::new((source(&app, ReleaseSettings::default()), change)));

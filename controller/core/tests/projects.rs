@@ -66,7 +66,7 @@ impl Service {
             },
         };
         let action = ServiceAction::Deploy(Box::new((source, change)));
-        ServicePlan { app, aliases: [self.name.into()].into(), domains: Vec::new(), action }
+        ServicePlan { app, aliases: [self.name.into()].into(), domains: Vec::new(), action, restarts_with: [].into() }
     }
 }
 

@@ -46,6 +46,14 @@ missing_extensions() {
     done
 }
 
+# The upgrade copies them, but no standby has their rows.
+unlogged_tables() {
+    sql <<'SQL'
+SELECT format('the switchover to a new standby would empty the unlogged table %s in the database %I, so run ALTER TABLE %1$s SET LOGGED',
+    oid::regclass, current_database()) FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'
+SQL
+}
+
 # Those that show without a copy. pg_upgrade finds the others.
 obstacles() {
     local name reason free
@@ -57,6 +65,8 @@ UNION ALL SELECT format('the tablespace %I cannot be copied, so drop it', spcnam
 UNION ALL SELECT format('the transaction %L is prepared, so commit it', gid) FROM pg_prepared_xacts
 SQL
     PGHOST=/old in_each_database missing_extensions
+    # Only members have this file.
+    [ ! -e /old/epoch ] || PGHOST=/old in_each_database unlogged_tables
     # shellcheck disable=SC2119 # no options
     unusable_settings | while read -r name reason; do
         echo "PostgreSQL $version does not start with the setting $name ($reason), so run ALTER SYSTEM RESET $name"

@@ -64,7 +64,7 @@ pub use data::backups::{
 };
 pub use data::database_variables::DatabaseVariables;
 pub use data::dump::{Database, Dump, DumpState};
-pub use data::postgres_version::PostgresVersion;
+pub use data::postgres_version::{Downgrade, PostgresVersion};
 pub use data::readiness::{Readiness, RescuePart, RescuePartKind, StoredData, StoredState, TargetHistory};
 pub use data::replaced::{Replaced, SavedAs};
 pub use data::replica::{Failover, Replica, Takeover};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use pontoon_testbed::{Cluster, Options, skip};
 
 use super::create;
@@ -45,14 +45,25 @@ fn valkey_is_copied_whole_or_not_at_all() -> Result<()> {
 
     let whole = fs::read(path("old.rdb"))?;
     let as_utf_16 = Vec::from_iter([0xff, 0xfe].into_iter().chain(whole.iter().flat_map(|byte| [*byte, 0])));
-    for (bytes, cause) in
-        [(&whole[..whole.len() / 2], "truncated"), (b"SET a b\n", "not an RDB"), (&as_utf_16, "UTF-16")]
-    {
+    let log = [&whole[..], b"*3\r\n$3\r\nSET\r\n$6\r\nlogged\r\n$1\r\nx\r\n"].concat();
+    for (bytes, cause) in [
+        (&whole[..whole.len() / 2], "truncated"),
+        (&log[..log.len() - 3], "redis-cli --rdb"),
+        (b"SET a b\n", "not an RDB"),
+        (&as_utf_16, "UTF-16"),
+    ] {
         fs::write(path("bad.rdb"), bytes)?;
         let refused = replace(&[&path("bad.rdb")])?.failed(1)?;
         ensure!(refused.contains(cause), "{refused}");
         is_whole()?;
     }
+    fs::write(path("appendonly.aof"), log)?;
+    send("new", &["SET", "replaced", "y"])?;
+    let done = replace(&[&path("appendonly.aof")])?.ok()?;
+    ensure!(send("new", &["MGET", "logged", "replaced"])? == "x\n\n");
+    let undo = done.split('`').find(|command| command.contains(" restore ")).context(done.clone())?;
+    cluster.run(&Vec::from_iter(undo.split(' ').skip(1).chain(["--yes"])))?.ok()?;
+    ensure!(send("new", &["MGET", "logged", "replaced"])? == "\ny\n");
     for source in [&["--from", "old"][..], &[&path("old.rdb.gz")]] {
         send("new", &["SET", "later", "1"])?;
         replace(source)?.ok()?;

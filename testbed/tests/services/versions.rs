@@ -1,7 +1,9 @@
 //! Major versions of PostgreSQL, and what an upgrade keeps.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
-use pontoon_testbed::{Cluster, Options, skip};
+use pontoon_testbed::{Cluster, Options, skip, until};
 
 use super::everyday::{as_app, service, sql, url};
 use super::{Writes, create, ledger};
@@ -98,5 +100,56 @@ fn the_oldest_version_is_replicated_and_restored_and_reports_changed_collations(
     script("reindex")?;
     ensure!(script("collations")?.is_empty());
     ensure!(sql(&cluster, "db", &format!("{VERSION}, count(*) FROM notes"))? == "15|1");
+    Ok(())
+}
+
+#[test]
+fn an_upgrade_with_replicas_refuses_unlogged_tables_and_a_restore_names_the_older_version() -> Result<()> {
+    if !skip::root_or_skip("upgrades with replicas") {
+        return Ok(());
+    }
+    let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    create(&cluster, folder.path(), &["postgres", "db", "--replicas", "2"])?;
+    sql(&cluster, "db", "CREATE UNLOGGED TABLE sessions AS SELECT 1 AS id")?;
+    let upgrade = || service(&cluster, &["upgrade", "db", "--version", "18"]);
+    let refused = upgrade()?.failed(1)?;
+    let advice = "ALTER TABLE public.sessions SET LOGGED";
+    ensure!(refused.contains(advice), "{refused}");
+    sql(&cluster, "db", advice)?;
+    upgrade()?.ok()?;
+    ensure!(sql(&cluster, "db", &format!("{VERSION}, count(*) FROM sessions"))? == "18|1");
+
+    let versions = cluster.json(&["volume", "show", "--app", "db"])?["postgres_of_backups"].take();
+    let older = versions.as_object().into_iter().flatten().rfind(|(_, version)| **version == 17);
+    let (number, change) = (older.context("no backup of 17")?.0, "from PostgreSQL 18 to PostgreSQL 17");
+    let asked = service(&cluster, &["restore", "db", number])?.failed(2)?;
+    let done = service(&cluster, &["restore", "db", number, "--yes"])?;
+    ensure!(asked.contains(change) && done.stderr.contains(change), "{asked}\n{}", done.stderr);
+    done.ok().map(drop)
+}
+
+#[test]
+fn the_jobs_of_pg_cron_run_after_an_import() -> Result<()> {
+    if !skip::root_or_skip("imports with pg_cron") {
+        return Ok(());
+    }
+    let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    create(&cluster, folder.path(), &["postgres", "db"])?;
+    service(&cluster, &["extension", "db", "pg_cron"])?.ok()?;
+    let owner = url(&cluster, "db")?;
+    let job = "CREATE TABLE ticks (); SELECT cron.schedule('1 seconds', 'INSERT INTO ticks DEFAULT VALUES')";
+    as_app(&cluster, "db", &owner, job)?.ok()?;
+    let (own, path) = (service(&cluster, &["export", "db", "--format", "plain"])?.ok()?, folder.path().join("db.sql"));
+    // As a server with another database and role would have written it.
+    for dump in [own.replace("\tapp\tapp\t", "\tshop\tdeploy\t"), own] {
+        std::fs::write(&path, dump)?;
+        service(&cluster, &["import", "db", &path.to_string_lossy(), "--replace", "--yes"])?.ok()?;
+        sql(&cluster, "db", "TRUNCATE ticks")?;
+        until("the job to run", Duration::from_secs(30), || {
+            let found = as_app(&cluster, "db", &owner, "SELECT count(*), EXISTS (TABLE ticks) FROM cron.job")?.ok()?;
+            ensure!(found.trim() == "1|t", "{found}");
+            Ok(())
+        })?;
+    }
     Ok(())
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use pontoon_api::apps::releases::RollBackWithData;
 use pontoon_api::{Rollback, call};
 use pontoon_kit::clock;
-use pontoon_model::{AppName, DeploymentId};
+use pontoon_model::{AppName, DeploymentId, Downgrade};
 
 use crate::args::{AppArg, WaitArg};
 use crate::client::Client;
@@ -77,14 +77,19 @@ async fn with_data(session: &Session, app: &AppName, request: RollBackWithData, 
             names(&planned.unchanged)
         ));
     }
+    for service in &planned.out_of_reach {
+        output::note(&format!("note: that release command could not write to {service}, which stays as it is"));
+    }
     if planned.live != Some(to) {
         wait::warn_before_restart(client, std::slice::from_ref(app)).await;
     }
     let undone = planned.undone();
-    yes.confirm(app, &format!("undoes {undone}, leaves {app} on the code of {to}, and discards {discarded}{others}"))?;
+    let effect = format!("undoes {undone}, leaves {app} on the code of {to}, and discards {discarded}{others}");
+    yes.confirm(app, &Downgrade::added_to(effect, &planned.downgrades))?;
     let started = client.send(call::roll_back_with_data(app, &planned.confirmation(request.keep_env))).await?;
     let undo = operation::until_done(client, operation::started(started.operation)?).await?.undo;
-    let done = format!("undid {undone}: {app} runs the code of {to}, without {discarded}{others}.");
+    let mut done = format!("undid {undone}: {app} runs the code of {to}, without {discarded}{others}.");
+    done.extend(planned.downgrades.iter().map(|downgrade| format!(" {}.", downgrade.as_result())));
     let way_back = if undo.is_empty() { from_archives(client, &planned.databases).await } else { undo.join("\n") };
     Ok(output::print(session.format, &started, |_| format!("{done}\n{way_back}"))?)
 }

@@ -279,9 +279,15 @@ async fn promote(session: &Session, name: &AppName, yes: &YesArg) -> anyhow::Res
     yes.confirm(name, &format!("stops {primary} and switches its apps to {name}{}", loss(lossless)))?;
     let ended = task::run(session, &primary, VolumeAction::Failover { lossless }).await?.ended;
     let loss = loss(ended.last().is_some_and(|task| task.action == VolumeAction::Failover { lossless: true }));
-    let done = format!(
+    let mut done = format!(
         "{name} is now the primary{loss}. {primary} stays stopped with its old data; `pontoon db remove {primary}` removes it"
     );
+    if session.client.send(call::show_app(&primary)).await?.locked {
+        done += &match session.client.send(call::show_app(name)).await?.locked {
+            true => " once it is unlocked. Both are locked now".to_owned(),
+            false => format!(" once it is unlocked. {name} is not locked yet; run `pontoon db lock {name}`"),
+        };
+    }
     Ok(output::print(session.format, &find(session, name).await?, |_| done)?)
 }
 

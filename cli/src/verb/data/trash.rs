@@ -10,6 +10,7 @@ use pontoon_kit::clock;
 use pontoon_model::{Deleted, DeletionId};
 
 use crate::args::GlobalArgs;
+use crate::confirm::YesArg;
 use crate::operation;
 use crate::output::{self, age, or_none, short, table};
 use crate::session::Session;
@@ -23,6 +24,8 @@ pub enum Verb {
         /// Name of the app, database or project, or an id from `pontoon trash list`
         #[arg(value_name = "NAME|ID")]
         which: String,
+        #[command(flatten)]
+        yes: YesArg,
     },
     /// Delete something for good before its 48 hours are over; run this as root on a controller
     #[cfg(feature = "server")]
@@ -33,7 +36,7 @@ pub enum Verb {
         #[arg(long, value_name = "FILE", value_parser = crate::role::parse_config, default_value = "/etc/pontoon/controller.toml")]
         config: std::path::PathBuf,
         #[command(flatten)]
-        yes: crate::confirm::YesArg,
+        yes: YesArg,
     },
 }
 
@@ -42,7 +45,7 @@ pub fn run(verb: Verb, global: &GlobalArgs) -> anyhow::Result<()> {
         Verb::List => Session::run(global, async |session| {
             Ok(output::print(session.format, &session.client.send(call::list_trash()).await?, |all| list(all))?)
         }),
-        Verb::Restore { which } => Session::run(global, async |session| restore(session, &which).await),
+        Verb::Restore { which, yes } => Session::run(global, async |session| restore(session, &which, &yes).await),
         #[cfg(feature = "server")]
         Verb::Purge { id, config, yes } => {
             let config = pontoon_controller::Config::load(&config)?;
@@ -57,9 +60,12 @@ pub fn run(verb: Verb, global: &GlobalArgs) -> anyhow::Result<()> {
     }
 }
 
-async fn restore(session: &Session, which: &str) -> anyhow::Result<()> {
+async fn restore(session: &Session, which: &str, yes: &YesArg) -> anyhow::Result<()> {
     let all = session.client.send(call::list_trash().linearizable()).await?;
     let found = choose(&all, which)?;
+    if let Some(downgrade) = &found.downgrade {
+        yes.confirm(&downgrade.service, &downgrade.to_string())?;
+    }
     let undeleted = session.client.send(call::undelete(found.id)).await?;
     undeleted.notes.iter().for_each(|note| output::note(&format!("warning: {note}")));
     operation::until_done(&session.client, undeleted.operation).await?;
@@ -105,8 +111,15 @@ mod tests {
     fn a_name_that_is_in_the_trash_twice_is_refused_with_both_ids() {
         let app = |name: &str| Deleted::App(name.parse().unwrap());
         let all = [app("db"), app("db"), app("shop"), Deleted::Files("shop".parse().unwrap()), app("del1")];
-        let deletion =
-            |(id, what)| Deletion { id: DeletionId(id), what, project: None, user: None, deleted_at: 0, kept_until: 0 };
+        let deletion = |(id, what)| Deletion {
+            id: DeletionId(id),
+            what,
+            project: None,
+            user: None,
+            deleted_at: 0,
+            kept_until: 0,
+            downgrade: None,
+        };
         let all = Vec::from_iter((1..).zip(all).map(deletion));
         let refusal = choose(&all, "db").unwrap_err().to_string();
         assert!(refusal.contains("del1") && refusal.contains("del2") && !refusal.contains("del3"), "{refusal}");

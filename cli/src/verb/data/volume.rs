@@ -145,10 +145,14 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 }
 
 async fn restore_other(session: &Session, app: &AppName, from: AppName, args: task::RestoreArgs) -> anyhow::Result<()> {
-    let source = task::Source::snapshot(&session.client.send(call::show_data(&from)).await?, args.snapshot)?;
+    let theirs = session.client.send(call::show_data(&from)).await?;
+    let source = task::Source::snapshot(&theirs, args.snapshot)?;
     let what = format!("snapshot {} of {from} ({})", source.snapshot, ago(Some(source.time)));
-    crate::wait::warn_before_restart(&session.client, &session.client.send(call::show_data(app)).await?.apps).await;
-    args.yes.confirm(app, &format!("replaces the volumes of {app} with {what}"))?;
+    let ours = session.client.send(call::show_data(app)).await?;
+    crate::wait::warn_before_restart(&session.client, &ours.apps).await;
+    let (effect, downgrade) =
+        (format!("replaces the volumes of {app} with {what}"), ours.downgrade(&theirs, source.snapshot));
+    args.yes.confirm(app, &pontoon_model::Downgrade::added_to(effect, &downgrade))?;
     let action = VolumeAction::Restore { snapshot: source.snapshot, to: args.to, until: None, from: Some(from) };
     let data = task::run(session, app, action).await?;
     Ok(output::print(session.format, &data, |data| format!("restored {what} into {app} on {}", task::host(data)))?)

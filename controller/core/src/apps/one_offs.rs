@@ -90,6 +90,9 @@ impl State {
         let default = Size::default();
         match (app.scale.get(&ProcessName::web()), server) {
             (Some(web), _) => web.size,
+            (None, Some(server)) if self.is_loading_keys(&app.name) => {
+                Size { memory: app.scale_of(server).size.memory.max(default.memory), ..default }
+            }
             (None, Some(server)) => {
                 Size { memory: app.scale_of(server).size.memory.clamp(default.memory, MAX_SERVICE_ONE_OFF), ..default }
             }

@@ -17,6 +17,14 @@ impl State {
         Ok(Reply::Done)
     }
 
+    /// For data that lives on in another app. The lock of a project needs no copy for an app of a locked project.
+    pub(crate) fn pass_lock_on(&mut self, from: &AppName, to: &AppName) {
+        let loses_lock = self.locking_app(from).is_some() || (self.is_locked(from) && !self.is_locked(to));
+        if let Some(app) = self.app(to).filter(|_| loses_lock) {
+            self.put_app(App { is_protected: true, ..App::clone(app) });
+        }
+    }
+
     pub(crate) fn lock_project(&mut self, name: &ProjectName, is_locked: bool) -> Result<(), Rejected> {
         if *name == ProjectName::of_other_apps() {
             return Err(Rejected::invalid(format!(

@@ -142,6 +142,7 @@ impl State {
         let (app, started_at) = (app.clone(), self.header.time);
         self.put_deployment(Deployment {
             restore_point: None,
+            writable: None,
             superseded_by: None,
             replaces_unhealthy: false,
             base_images: pontoon_model::BaseImages::Current,

@@ -408,6 +408,7 @@ impl State {
             phase,
             user: self.actor.clone(),
             restore_point: None,
+            writable: None,
             superseded_by: None,
             replaces_unhealthy,
             base_images: pontoon_model::BaseImages::Current,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::accounts::Email;
-use pontoon_model::{AppName, Engine, Link};
+use pontoon_model::{AppName, Engine, Link, ReleaseNumber};
 
 use super::commands::ChangeLinks;
 use crate::outcome::{Outcome, Rejected, Reply};
@@ -101,6 +101,18 @@ impl State {
                 "links need a host with Docker and an up-to-date agent that runs as root; add one",
             )),
         }
+    }
+
+    /// The attached services for which a release has a URL that can write.
+    pub(crate) fn writable_services(&self, app: &AppName, number: ReleaseNumber) -> BTreeSet<AppName> {
+        let has_url = |variable: &String| {
+            self.release(app, number).is_none_or(|release| {
+                let is_of_preview = release.settings.preview.iter().any(|plan| plan.own_variables.contains(variable));
+                release.env.contains_key(variable) && !is_of_preview
+            })
+        };
+        let writing = self.links_of(app).map(|(_, link)| link).filter(|link| !link.read_only && !link.read);
+        writing.filter(|link| link.variable.as_ref().is_some_and(has_url)).map(|link| link.app.clone()).collect()
     }
 
     /// Refuses to destroy a service that is attached or has a standby.

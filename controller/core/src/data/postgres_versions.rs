@@ -1,8 +1,11 @@
 //! The version of PostgreSQL belongs to the files, not to the release (docs/decisions/0069). So a restore, a rollback
 //! and a rescue cannot pair files with programs that do not read them.
 
+use std::collections::BTreeMap;
+
 use pontoon_model::{
-    AppName, PostgresVersion, Release, ServiceSettings, Servo, ServoSpec, VolumeAction, VolumeMount, VolumesRow,
+    AppName, Downgrade, PostgresVersion, Release, ServiceSettings, Servo, ServoSpec, VolumeAction, VolumeMount,
+    VolumesRow,
 };
 
 use super::commands::NoteCollations;
@@ -44,6 +47,26 @@ impl State {
         let of_snapshot = || self.copies_of(source)?.snapshot(number)?.postgres;
         let recorded = self.replaced_volumes(source, number).map_or_else(of_snapshot, |replaced| replaced.postgres);
         recorded.unwrap_or(PostgresVersion::DEFAULT)
+    }
+
+    /// The version that a restore of each snapshot, or of replaced volumes, would run. By their numbers.
+    pub fn versions_of_backups(&self, app: &AppName) -> BTreeMap<u32, PostgresVersion> {
+        let Some(copies) = self.copies_of(app) else { return BTreeMap::new() };
+        let saved = copies.leftovers.iter().filter_map(|one| one.saved_as.as_ref());
+        let all = copies.snapshots.iter().map(|one| (one.number, one.postgres));
+        let all = all.chain(saved.map(|one| (one.number, one.postgres)));
+        let unrecorded = self.postgres_version(app).map(|_| PostgresVersion::DEFAULT);
+        all.filter_map(|(number, version)| Some((number, version.or(unrecorded)?))).collect()
+    }
+
+    /// What restores have done, by their tasks, for as long as the files that they replaced are kept.
+    pub fn past_downgrades(&self, app: &AppName) -> BTreeMap<u64, Downgrade> {
+        let leftovers = self.copies_of(app).into_iter().flat_map(|copies| &copies.leftovers);
+        let mut saved = Vec::from_iter(leftovers.filter_map(|one| one.saved_as.as_ref()));
+        saved.sort_by_key(|one| one.number);
+        let successors = saved.iter().skip(1).map(|one| one.postgres).chain([self.postgres_version(app)]);
+        let pairs = saved.iter().zip(successors);
+        pairs.filter_map(|(one, next)| Some((one.task, Downgrade::between(app, one.postgres?, next?)?))).collect()
     }
 
     /// The version of the files that a task writes.

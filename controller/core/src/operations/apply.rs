@@ -126,6 +126,7 @@ impl State {
                     data_rollback::check_not_overtaken(self, &operation)?;
                 }
                 operation.begun.push(self.begin_step(&operation.plan.author, commands)?);
+                import::reserve_folder(self, &operation);
                 self.put_operation(operation);
             }
             Advance::Complete => {

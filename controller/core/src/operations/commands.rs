@@ -5,7 +5,7 @@ use pontoon_model::operations::{Plan, Stop};
 use pontoon_model::{OperationId, wire};
 use serde::{Deserialize, Serialize};
 
-use crate::apps::commands::{ChangeEnv, CreateApp, RunOneOff, SetScale, StageEnv};
+use crate::apps::commands::{ChangeEnv, CreateApp, Restart, RunOneOff, SetScale, StageEnv};
 use crate::apps::commands::{Rollback, RollbackFiles};
 use crate::builds::commands::{BuildSource, DeployImage};
 use crate::data::commands::{ChangeLinks, PlaceVolumes, SetReplicated, StartVolumeTask};
@@ -99,4 +99,6 @@ step_commands! {
     StageEnv,
     StartVolumeTask,
     Undelete,
+    // From feature level 8 on.
+    Restart,
 }

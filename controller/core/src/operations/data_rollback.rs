@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use pontoon_model::operations::{Author, Kind, Operation, Plan, Step, StepResult};
-use pontoon_model::{AppName, DeploymentId, RecoveryTarget, ReleaseNumber, Timestamp, VolumeAction};
+use pontoon_model::{AppName, DeploymentId, Downgrade, RecoveryTarget, ReleaseNumber, Timestamp, VolumeAction};
 
 use super::released;
-use super::restore_points::{History, RestorePoint};
+use super::restore_points::{History, RestorePoint, written_by};
 use crate::apps::commands::RollbackFiles;
 use crate::apps::lifecycle::nothing_live;
 use crate::data::wal_archive;
@@ -21,8 +21,10 @@ pub struct DataRollback {
     pub point: RestorePoint,
     /// Each with the base backup that it starts from.
     pub databases: Vec<(AppName, u32)>,
-    /// Attached services that cannot be restored to a point in time.
+    /// Services that the release command could write to, but that have no archive, or are no longer attached.
     pub unchanged: Vec<AppName>,
+    /// Attached services that it could not write to.
+    pub out_of_reach: Vec<AppName>,
     /// Other apps that use one of `databases`.
     pub shared_with: BTreeSet<AppName>,
 }
@@ -56,13 +58,18 @@ impl DataRollback {
         if to != live {
             state.after(&[RollbackFiles { app: app.clone(), to: Some(to) }.into()])?;
         }
-        let attached =
-            state.links_of(app).filter(|(_, link)| link.variable.is_some()).map(|(_, link)| link.app.clone());
-        let (with_wal, unchanged): (Vec<_>, _) =
-            BTreeSet::from_iter(attached).into_iter().partition(|one| wal_archive::has_base_backups(state, one));
+        let attached = state.links_of(app).filter(|(_, link)| link.variable.is_some());
+        let attached = BTreeSet::from_iter(attached.map(|(_, link)| link.app.clone()));
+        let written = state.deployment(point.deployment).map(|row| written_by(state, row)).unwrap_or_default();
+        let can_go_back = |service: &AppName| {
+            let is_same = state.app(service).is_some_and(|row| row.created_at <= point.at);
+            is_same && attached.contains(service) && wal_archive::has_base_backups(state, service)
+        };
+        let (with_wal, unchanged): (Vec<_>, _) = written.iter().cloned().partition(can_go_back);
         if with_wal.is_empty() {
             return Err(Rejected::conflict(format!(
-                "{app} has no PostgreSQL attached, and only that can go back to a point in time; use `pontoon db restore` and `pontoon rollback`"
+                "{app} has no PostgreSQL attached that {point} could write to, and only that can go back to a point in \
+                 time; use `pontoon db restore` and `pontoon rollback`"
             )));
         }
         let users = with_wal.iter().flat_map(|service| state.links_to(service)).map(|(user, ..)| user.clone());
@@ -74,8 +81,16 @@ impl DataRollback {
             point,
             databases: databases.collect::<Result<_, Rejected>>()?,
             unchanged,
+            out_of_reach: attached.difference(&written).cloned().collect(),
             shared_with,
         })
+    }
+
+    pub fn downgrades(&self, state: &State) -> Vec<Downgrade> {
+        let of = |(service, base): &(AppName, u32)| {
+            Downgrade::between(service, state.postgres_version(service)?, state.version_of_backup(service, *base))
+        };
+        self.databases.iter().filter_map(of).collect()
     }
 
     /// The data first: the old release may not start on the new schema.

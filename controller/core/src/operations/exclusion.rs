@@ -54,6 +54,7 @@ impl State {
             | Step::RollBack { .. }
             | Step::Run { .. }
             | Step::AddMembers { .. }
+            | Step::RestartDependent { .. }
             | Step::PullImage { .. } => None,
         }
     }

@@ -114,7 +114,7 @@ fn time_limit(step: &Step) -> Option<Duration> {
         Step::Start { .. } => Some(30 * MINUTE),
         Step::Create { .. } | Step::Update { .. } | Step::Link { .. } | Step::CopyProject { .. } => Some(2 * HOUR),
         Step::AddPassword { .. } | Step::GivePassword { .. } | Step::RevokePassword { .. } => Some(2 * HOUR),
-        Step::RollBack { .. } | Step::PullImage { .. } => Some(2 * HOUR),
+        Step::RollBack { .. } | Step::PullImage { .. } | Step::RestartDependent { .. } => Some(2 * HOUR),
         Step::Replicate { .. } | Step::AddMembers { .. } | Step::Run { .. } => Some(6 * HOUR),
         Step::BackUp { .. } | Step::Restore { .. } | Step::Import { .. } | Step::DeployImage { .. } => Some(48 * HOUR),
         Step::Volumes { .. }
@@ -149,6 +149,7 @@ fn begin(state: &State, operation: &Operation, step: &Step) -> Next {
         Step::AddMembers { service, layout } => begin_with([SetReplicated::new(service.clone(), Some(*layout)).into()]),
         Step::PullImage { app } => image_update::begin_pull(state, app),
         Step::DeployImage { app } => image_update::begin_deploy(state, operation, app),
+        Step::RestartDependent { app } => image_update::begin_restart(state, operation, app),
         Step::Restore { service, from, backup, host } => {
             let Some(Backup { snapshot, until }) = backup.or_else(|| newest_state(state, from)) else {
                 return fail(Cause::Data, format!("{from} has no backup"));
@@ -158,6 +159,10 @@ fn begin(state: &State, operation: &Operation, step: &Step) -> Next {
                 service,
                 VolumeAction::Restore { snapshot, to: host.clone(), until, from: Some(from.clone()) },
             )
+        }
+        Step::Volumes { app, action: VolumeAction::Import { volume, generation } } => {
+            let generation = import::generation(operation).unwrap_or(*generation);
+            begin_task(state, app, VolumeAction::Import { volume: volume.clone(), generation })
         }
         Step::Volumes { app, action } => begin_task(state, app, action.clone()),
         Step::RollBack { app, to, keep_env: true } => {
@@ -227,6 +232,7 @@ fn follow(state: &State, operation: &Operation, step: &Step, begun: &Begun, now:
         }
         Step::PullImage { app } => image_update::follow_pull(state, operation, app, begun),
         Step::DeployImage { app } => image_update::follow_deploy(state, operation, app, begun, now),
+        Step::RestartDependent { .. } => follow_deployments(state, begun, follow_deployment),
         Step::Start { service } => follow_start(state, service),
         Step::Link { .. } | Step::AddPassword { .. } | Step::RevokePassword { .. } | Step::RollBack { .. } => {
             follow_deployments(state, begun, follow_deployment)
@@ -376,10 +382,9 @@ fn follow_import(state: &State, service: &AppName, source: &ImportSource, begun:
     };
     match (&servo.last_exit, source) {
         (Some(exit), _) if exit.code == 0 => COMPLETE,
-        (Some(exit), _) if exit.code == i32::from(TransferCommand::OUT_OF_MEMORY) => fail(
-            Cause::Data,
-            format!("it ran out of memory; add some with `pontoon scale --memory SIZE --app {service}`"),
-        ),
+        (Some(exit), _) if exit.code == i32::from(TransferCommand::OUT_OF_MEMORY) => {
+            fail(Cause::Data, import::out_of_memory(state, servo))
+        }
         (Some(exit), _) if exit.code < 0 => fail(Cause::Data, format!("its servo has not run: {exit}")),
         (Some(exit), _) => fail_with_output(
             Cause::Data,

@@ -1,5 +1,6 @@
 //! The moments before the release commands of an app, and which of them a rollback with data means.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -94,7 +95,8 @@ impl<'a> History<'a> {
         let code = self.code_of(release);
         let earlier = self.deployments().filter(|other| other.id < row.id && self.code_of(other.release) == code);
         let runs = Vec::from_iter(earlier.filter_map(|other| other.restore_point));
-        let migrates_again = !runs.is_empty() && runs.iter().all(|run| is_discarded(self.state, name, *run, at));
+        let written = written_by(self.state, row);
+        let migrates_again = !runs.is_empty() && runs.iter().all(|run| is_discarded(self.state, &written, *run, at));
         let occasion = if code < self.code_of(before) && !migrates_again {
             Occasion::Rollback
         } else if code != release {
@@ -107,7 +109,7 @@ impl<'a> History<'a> {
             Occasion::Preview
         };
         let build = self.build_of(code);
-        let is_undone = is_discarded(self.state, name, at, self.state.time());
+        let is_undone = is_discarded(self.state, &written, at, self.state.time());
         Some(RestorePoint { deployment: row.id, release, build, at, before, occasion, is_undone })
     }
 
@@ -275,13 +277,18 @@ impl<'a> History<'a> {
     }
 }
 
+/// The services that the release command of a deployment could write to. Where that was not recorded, today's links
+/// stand for those of its time.
+pub(super) fn written_by(state: &State, row: &Deployment) -> BTreeSet<AppName> {
+    row.writable.clone().unwrap_or_else(|| state.writable_services(&row.app, row.release))
+}
+
 /// Whether the data at `seen_at` certainly lacks what was written at `time`, because a rollback has discarded that.
-fn is_discarded(state: &State, app: &AppName, time: Timestamp, mut seen_at: Timestamp) -> bool {
-    let is_attached = |service: &AppName| state.links_of(app).any(|(_, link)| link.app == *service);
+fn is_discarded(state: &State, services: &BTreeSet<AppName>, time: Timestamp, mut seen_at: Timestamp) -> bool {
     for row in state.operations().rev().take_while(|row| time <= row.started_at) {
         let replaced = row.plan.steps.iter().take(row.step).filter_map(|step| state.data_at_stake(step));
         let mut replaced = replaced.filter(|service| wal_archive::has_base_backups(state, service));
-        if row.started_at > seen_at || !replaced.any(is_attached) {
+        if row.started_at > seen_at || !replaced.any(|service| services.contains(service)) {
             continue;
         }
         match rolled_back_to(row) {

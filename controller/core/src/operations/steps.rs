@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use pontoon_model::operations::drill::Drill;
 use pontoon_model::operations::{Author, Backup, ImportSource, Kind, Plan, Script, ServiceUpdate, Step};
 use pontoon_model::{AppName, HostName, Link, PostgresVersion, ProjectName, VolumeAction};
-use pontoon_model::{Deleted, Deletion};
+use pontoon_model::{Deleted, Deletion, ServiceSettings};
 
 use crate::data::postgres_replication::plan::servos::is_scaled_to_zero;
 use crate::data::rescue::{attempt, outstanding};
+use crate::level;
 use crate::outcome::Rejected;
 use crate::state::State;
 
@@ -97,6 +98,15 @@ pub fn upgrade_service(
     author: Author,
 ) -> Result<Plan, Rejected> {
     let action = state.checked_action(name, &VolumeAction::Upgrade { version, is_rehearsal, generation: 0 })?;
+    // An update as the first step would switch over before anything has looked for unlogged tables.
+    let needs_update = state.has_other_version_than_release(name)
+        || !state.service(name).is_some_and(ServiceSettings::copies_without_loss);
+    if needs_update && state.replication_of(name).is_some() && state.feature_level() >= level::CHECKED_UPGRADES {
+        return Err(Rejected::conflict(format!(
+            "{name} needs `pontoon db update {name} --scripts-only` first; like every switchover, that empties its \
+             unlogged tables"
+        )));
+    }
     if is_rehearsal {
         return Ok(volume_task(state, name, action, author));
     }
@@ -143,10 +153,20 @@ pub fn servers_of<'a>(state: &'a State, service: &'a AppName) -> Vec<&'a AppName
 }
 
 pub fn import(state: &State, service: &AppName, source: ImportSource, replace: bool, author: Author) -> Plan {
+    let (name, mut steps) = (|| service.clone(), Vec::new());
+    let is_valkey = super::import::is_valkey(state, service) && state.feature_level() >= level::VALKEY_IMPORTS;
+    if is_valkey && !state.service(service).is_some_and(ServiceSettings::copies_without_loss) {
+        steps.push(Step::Update { service: name(), how: ServiceUpdate::default() });
+    }
     // What it replaces must stay recoverable.
-    let backup = replace.then(|| Step::BackUp { service: service.clone() });
-    let import = Step::Import { service: service.clone(), source, replace };
-    of_app(state, Kind::ImportService, service, backup.into_iter().chain([import]).collect(), author)
+    steps.extend(replace.then(|| Step::BackUp { service: name() }));
+    steps.push(Step::Import { service: name(), source, replace });
+    if is_valkey && replace {
+        let action = VolumeAction::Import { volume: "data".to_owned(), generation: 0 };
+        steps.extend([Step::Volumes { app: name(), action }, Step::Start { service: name() }]);
+        steps.extend(state.replication_of(service).map(|_| Step::Replicate { service: name() }));
+    }
+    of_app(state, Kind::ImportService, service, steps, author)
 }
 
 pub fn volume_task(state: &State, app: &AppName, action: VolumeAction, author: Author) -> Plan {

@@ -5,7 +5,7 @@ use pontoon_model::operations::{Begun, Kind, Operation, Plan, Step, Stop};
 use pontoon_model::{AppName, TaskError};
 
 use super::next::deployment_of_build;
-use super::{data_rollback, image_update};
+use super::{data_rollback, image_update, import};
 use crate::apps::commands::{CancelDeployment, DestroyApp, EndOneOff};
 use crate::builds::commands::CancelBuild;
 use crate::outcome::Rejected;
@@ -18,6 +18,7 @@ impl State {
         if let Some(begun) = operation.current_begun() {
             self.stop_step(&step, begun);
         }
+        import::discard_folder(self, &operation);
         image_update::remove_unused_releases(self, &operation);
         let left = match self.without_created(&operation.plan, &step) {
             Some(undone) => {
@@ -177,9 +178,7 @@ fn what_is_left(state: &State, operation: &Operation, step: &Step) -> Option<Str
         (Kind::RotatePassword, _) => {
             format!("The old password may still work; run `pontoon db rotate-password {app}` again to continue")
         }
-        (Kind::ImportService, _) => {
-            format!("{app} is unchanged, unless the import was stopped from outside while it replaced the data")
-        }
+        (Kind::ImportService, _) => import::what_is_left(operation, app),
         (
             Kind::VolumeTask | Kind::CloneProject | Kind::DeployProject | Kind::Drill | Kind::Rescue | Kind::Undelete,
             _,

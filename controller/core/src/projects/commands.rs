@@ -25,12 +25,16 @@ pub struct DeployProject {
     pub near: BTreeSet<pontoon_model::ProjectId>,
 }
 
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServicePlan {
     pub app: AppName,
     pub aliases: BTreeSet<String>,
     pub domains: Vec<Domain>,
     pub action: ServiceAction,
+    /// The services under its `depends_on` that have `restart: true`.
+    #[since(8)]
+    pub restarts_with: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -129,7 +129,8 @@ impl State {
             }
             _ => project.services.get(service).map(|known| known.needs.clone()).unwrap_or_default(),
         };
-        let joined = ProjectService { app: app.clone(), aliases: plan.aliases.clone(), is_managed, deployed, needs };
+        let (aliases, restarts_with) = (plan.aliases.clone(), plan.restarts_with.clone());
+        let joined = ProjectService { app: app.clone(), aliases, is_managed, deployed, needs, restarts_with };
         self.change_project(name, |project| drop(project.services.insert(service.to_owned(), joined)));
         Ok(())
     }

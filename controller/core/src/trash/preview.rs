@@ -1,6 +1,6 @@
 //! Shows a controller what a restore would do, before it proposes one.
 
-use pontoon_model::{Deleted, DeletionId};
+use pontoon_model::{Deleted, DeletionId, Downgrade};
 
 use super::commands::Undelete;
 use super::{Notes, Returning};
@@ -29,8 +29,17 @@ impl State {
         let mut notes = trial.undelete(command)?;
         rules::check(self, &trial)?;
         notes.extend(self.notes_on_unrecorded_files(command.deletion, &trial));
+        notes.extend(self.downgrade_by_restore(command.deletion).as_ref().map(Downgrade::as_result));
         notes.dedup();
         Ok(notes)
+    }
+
+    /// Only a volume takes the place of files that a service has now.
+    pub fn downgrade_by_restore(&self, id: DeletionId) -> Option<Downgrade> {
+        let Deleted::Volume(volume) = &self.deletion(id)?.what else { return None };
+        let present = self.postgres_version(&volume.app)?;
+        let (_, restored) = self.returning(id).ok()?;
+        Downgrade::between(&volume.app, present, restored.postgres_version(&volume.app)?)
     }
 
     /// Below level 7 a restore cannot leave out a domain that is near one of another project by now.

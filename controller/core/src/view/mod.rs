@@ -193,6 +193,7 @@ fn servo_spec<E>(
     spec.container.has_no_memory_limit &= state.memory_quota_of(&servo.app).is_none();
     add_volumes(state, release, servo, &mut spec);
     crate::data::postgres_versions::fit_to_files(state, release, servo, &mut spec);
+    crate::operations::import::mount_new_volume(state, servo, &mut spec);
     if host.facts.privileged {
         internal_names::add_names(state, release, &mut spec);
     }

@@ -19,12 +19,21 @@ fn shop() -> World {
 fn shop_at(level: u32) -> World {
     let mut world = world_at(level);
     first_base(&mut world);
+    add_shop(&mut world);
+    world
+}
+
+pub(super) fn migrate_twice(world: &mut World) {
+    add_shop(world);
+    deploy(world, "bad");
+}
+
+fn add_shop(world: &mut World) {
     world.apply(CreateApp { name: app() }).unwrap();
     let set = [("db".into(), Link { variable: Some("URL".into()), ..Link::to(name("db")) })].into();
     let env = [("URL".into(), "url".into())].into();
     world.apply(ChangeLinks { app: app(), set, unset: Vec::new(), env, stage: true }).unwrap();
-    deploy(&mut world, "good");
-    world
+    deploy(world, "good");
 }
 
 /// Builds `code`, and starts its release command. Returns its restore point.
@@ -269,5 +278,38 @@ fn a_migration_during_which_the_app_was_removed_keeps_its_restore_point() {
     let at = migrate(&mut world, "bad", None);
     let deletion = crate::trash::destroy(&mut world, "shop");
     crate::trash::undelete(&mut world, deletion);
+    assert_eq!(planned(&world, None), Ok((1, at)));
+}
+
+fn attach(world: &mut World, service: &str, read_only: bool) {
+    let variable = service.to_uppercase();
+    let set =
+        [(service.into(), Link { variable: Some(variable.clone()), read_only, ..Link::to(name(service)) })].into();
+    let env = [(variable, "url".into())].into();
+    world.apply(ChangeLinks { app: app(), set, unset: Vec::new(), env, stage: true }).unwrap();
+}
+
+#[test]
+fn only_what_the_release_command_could_write_to_goes_back() {
+    for level in [level::RULES, level::NEWEST] {
+        let mut world = shop_at(level);
+        ["read", "later", "upgraded"].into_iter().for_each(|one| service(&mut world, one, &[Capability::WalArchive]));
+        attach(&mut world, "read", true);
+        attach(&mut world, "upgraded", true);
+        deploy(&mut world, "bad");
+        attach(&mut world, "later", false);
+        // Only the record tells that this link was read-only.
+        attach(&mut world, "upgraded", level < level::NEWEST);
+        let rollback = DataRollback::chosen(&world.state, &app(), None, Choice::Only).unwrap();
+        assert_eq!(rollback.databases, [(name("db"), 1)]);
+        assert_eq!(rollback.out_of_reach, ["later", "read", "upgraded"].map(name::<AppName>));
+    }
+}
+
+#[test]
+fn a_database_that_has_become_read_only_since_the_migration_goes_back() {
+    let mut world = shop();
+    let at = deploy(&mut world, "bad");
+    attach(&mut world, "db", true);
     assert_eq!(planned(&world, None), Ok((1, at)));
 }

@@ -5,6 +5,7 @@ use pontoon_model::operations::{Cause, StepResult};
 use super::*;
 
 /// A compose project. Each service has a name, a process type, the services that it needs, and a volume.
+/// Those whose name begins with `cache` restart with what they need.
 fn project(services: &[(&str, &str, &[&str])]) -> World {
     let mut world = cluster(&["a/east", "b/west"]);
     let plan = |(service, process, needs): &(&str, &str, &[&str])| {
@@ -21,7 +22,9 @@ fn project(services: &[(&str, &str, &[&str])]) -> World {
             deployed: Deployed { image: "a".into(), variables: [].into(), fingerprint: Digest([1; 32]), bundle: None },
         };
         let action = ServiceAction::Deploy(Box::new((build, change)));
-        (service.to_string(), ServicePlan { app: name(service), aliases: [].into(), domains: Vec::new(), action })
+        let restarts_with = needs.iter().filter(|_| service.starts_with("cache")).map(ToString::to_string).collect();
+        let (app, aliases, domains) = (name(service), [].into(), Vec::new());
+        (service.to_string(), ServicePlan { app, aliases, domains, action, restarts_with })
     };
     let (project, services) = (name("wiki"), services.iter().map(plan).collect());
     let (variables, local_variables, copies, template) = Default::default();
@@ -77,6 +80,22 @@ fn a_failed_update_rewinds_nothing_that_others_can_have_written_to() {
         let after = &world.state.volumes_of(&app()).unwrap().volumes;
         let replaced = after.iter().filter(|(name, volume)| before.volumes[*name].generation != volume.generation);
         assert_eq!(Vec::from_iter(replaced.map(|(name, _)| name.as_str())), expected, "{case}");
+    }
+}
+
+#[test]
+fn a_new_image_restarts_the_services_that_ask_for_it_in_their_order() {
+    let mut world = project(&[
+        ("wiki", "web", &[]),
+        ("cache-a", "server", &["cache-b"]),
+        ("cache-b", "server", &["wiki"]),
+        ("other", "server", &["wiki"]),
+    ]);
+    for (digest, expected) in [("sha256:old", &[][..]), ("sha256:new", &["wiki", "cache-b", "cache-a"])] {
+        let (before, id) = (world.state.index(), start_by_hand(&mut world));
+        assert_eq!(run_to_end(&mut world, id, digest).stop, None);
+        let deployed = world.state.deployments().filter(|row| row.version > before).map(|row| row.app.as_str());
+        assert_eq!(Vec::from_iter(deployed), expected);
     }
 }
 

@@ -30,7 +30,7 @@ counted!(Kind: CreateService ForkService ImportService UpdateService RotatePassw
     VolumeTask Drill Rescue Undelete RollBackWithData UpdateImage UpgradeService);
 counted!(Step: Create Update Replicate BackUp Restore Start Link AddPassword UpdateRoles GivePassword AwaitOldServos
     RevokePassword Import Volumes CopyProject DeployProject LeadOutside Drill RescueData RescueApps Undelete RollBack
-    PullImage DeployImage Run AddMembers);
+    PullImage DeployImage Run AddMembers RestartDependent);
 counted!(VolumeAction: Snapshot Destroy Move Restore Failover UseReplica Import Upgrade);
 counted!(Depth: DataInSecondTarget RestoreAfterRotation RestoreAfterNamesake RestoreOfPrunedFiles RestoreWithNote RollbackAfterRotation
     DataRollbackAfterMigrations RevertedImageUpdate NewLeaderInOperation FailedOperation ExpiredData UndoneRestore);

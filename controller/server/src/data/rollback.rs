@@ -33,6 +33,8 @@ pub(crate) async fn with_data(
         restore_point: point.at.0,
         databases: rollback.databases.iter().map(|(service, _)| service.clone()).collect(),
         unchanged: rollback.unchanged.clone(),
+        out_of_reach: rollback.out_of_reach.clone(),
+        downgrades: rollback.downgrades(&state),
         shared_with: rollback.shared_with.len(),
         operation: None,
         undoes: Some(api::Migration {

@@ -53,6 +53,7 @@ pub(crate) async fn list(
         user: deletion.user.clone(),
         deleted_at: deletion.at.0,
         kept_until: deletion.kept_until().0,
+        downgrade: state.downgrade_by_restore(deletion.id),
     }))
 }
 

@@ -39,7 +39,7 @@ pub(super) fn operation(caller: &Caller, state: &State, row: &Operation, waiting
         progress: progress(state, row, waiting),
         error,
         cause,
-        warnings: image_update::warnings(state, row),
+        warnings: warnings(state, row),
         undo: super::way_back::of(state, row),
         rehearsal: row.begun.iter().find_map(|begun| match begun.result? {
             StepResult::Rehearsed(rehearsal) => Some(rehearsal),
@@ -50,6 +50,14 @@ pub(super) fn operation(caller: &Caller, state: &State, row: &Operation, waiting
         input: input(state, row),
         drill: row.plan.drill().map(|drill| drill_report(drill, row.measured.as_deref())),
     }
+}
+
+fn warnings(state: &State, row: &Operation) -> Vec<String> {
+    let downgrades = row.taken().filter_map(|(step, begun)| match step {
+        Step::Volumes { app, .. } => Some(state.past_downgrades(app).get(&begun.index)?.as_result()),
+        _ => None,
+    });
+    image_update::warnings(state, row).into_iter().chain(downgrades).chain(import::warning(state, row)).collect()
 }
 
 fn kind(kind: Kind) -> OperationKind {

@@ -76,16 +76,23 @@ impl Plan {
                 both.0.settings.start_retries = START_RETRIES;
             }
             let domains = wanted.domains.get(&service.name).cloned().unwrap_or_default();
-            (
-                service.name.clone(),
-                ServicePlan { app: service.app.clone(), aliases: service.aliases.clone(), domains, action },
-            )
+            let is_stored = state.feature_level() >= level::DEPENDENT_RESTARTS;
+            let restarting = service.needs.iter().filter(|(_, need)| need.restarts && is_stored);
+            let restarts_with = restarting.map(|(name, _)| name.clone()).collect();
+            let (app, aliases) = (service.app.clone(), service.aliases.clone());
+            (service.name.clone(), ServicePlan { app, aliases, domains, action, restarts_with })
         });
         let managed = wanted.postgres.iter().map(|postgres| {
             let (app, aliases) = (postgres.app.clone(), postgres.aliases.clone());
             (
                 postgres.service.clone(),
-                ServicePlan { app, aliases, domains: Vec::new(), action: ServiceAction::Managed },
+                ServicePlan {
+                    app,
+                    aliases,
+                    domains: Vec::new(),
+                    action: ServiceAction::Managed,
+                    restarts_with: [].into(),
+                },
             )
         });
         Ok(Self { services: planned.chain(managed).collect_map(), changes })

@@ -133,8 +133,14 @@ pub struct DataRollback {
     /// In Unix milliseconds. All later writes to `databases` are discarded.
     pub restore_point: u64,
     pub databases: Vec<AppName>,
-    /// Attached services that cannot be restored to a point in time.
+    /// Services that the release command could write to, but that have no archive, or are no longer attached.
     pub unchanged: Vec<AppName>,
+    /// Attached services that it could not write to. They stay as they are, too.
+    #[serde(default)]
+    pub out_of_reach: Vec<AppName>,
+    /// Those of `databases` that go back to an older version of PostgreSQL.
+    #[serde(default)]
+    pub downgrades: Vec<pontoon_model::Downgrade>,
     /// How many other apps use one of `databases`.
     pub shared_with: usize,
     /// None if nothing was changed.

@@ -15,6 +15,9 @@ pub struct Deletion {
     pub user: Option<Email>,
     pub deleted_at: u64,
     pub kept_until: u64,
+    /// Set if restoring it takes a service back to an older version of PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub downgrade: Option<pontoon_model::Downgrade>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use pontoon_model::{
-    AppName, Architecture, EndedTask, Failover, HostName, Leftover, Location, MemoryBytes, RestorableRange, Timestamp,
-    VolumeAction, VolumeSnapshot,
+    AppName, Architecture, Downgrade, EndedTask, Failover, HostName, Leftover, Location, MemoryBytes, PostgresVersion,
+    RestorableRange, Timestamp, VolumeAction, VolumeSnapshot,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -71,6 +71,15 @@ pub struct AppData {
     /// Set if the volumes have PostgreSQL's files, some of whose indexes only work on the architecture that wrote them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub architecture: Option<Architecture>,
+    /// The major version of PostgreSQL that the service runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub postgres: Option<PostgresVersion>,
+    /// The one that a restore would run, by the number of the snapshot or of the replaced files.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub postgres_of_backups: BTreeMap<u32, PostgresVersion>,
+    /// By the id of a task that has ended.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub downgrades: BTreeMap<u64, Downgrade>,
 }
 
 /// The copy of an app's volumes in another site.
@@ -119,6 +128,11 @@ impl AppData {
             Some(why) => format!("cannot be restored: {why}"),
             None => snapshot.describe(),
         }
+    }
+
+    /// What it would mean to restore the backup `number` of `source` here.
+    pub fn downgrade(&self, source: &Self, number: u32) -> Option<Downgrade> {
+        Downgrade::between(&self.app, self.postgres?, *source.postgres_of_backups.get(&number)?)
     }
 
     /// The newest of `ranges`, preferably of a base backup that has passed its test.

@@ -1,5 +1,6 @@
 //! Deployments: moving an app from one release to another.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,9 @@ pub struct Deployment {
     /// The live release failed its health check when this began. A deployment in place stops the servos that show it.
     #[since(7)]
     pub replaces_unhealthy: bool,
+    /// The services that its release command could write to. `None` if that was not recorded.
+    #[since(8)]
+    pub writable: Option<BTreeSet<AppName>>,
 }
 
 impl Deployment {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Runtime, Timestamp};
+use crate::{AppName, Runtime, Timestamp};
 
 /// A major version of PostgreSQL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -76,6 +76,36 @@ impl FromStr for PostgresVersion {
 
     fn from_str(text: &str) -> Result<Self, String> {
         text.parse().map(Self).map_err(|_| format!("write a major version, such as {}", Self::NEWEST))
+    }
+}
+
+/// A change of data that takes a service back to an older major version. It is shown as the rest of "This …".
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Downgrade {
+    pub service: AppName,
+    pub from: PostgresVersion,
+    pub to: PostgresVersion,
+}
+
+impl Downgrade {
+    pub fn between(service: &AppName, from: PostgresVersion, to: PostgresVersion) -> Option<Self> {
+        (to < from).then(|| Self { service: service.clone(), from, to })
+    }
+
+    /// Continues the description of what a change will do.
+    pub fn added_to<'a>(effect: String, all: impl IntoIterator<Item = &'a Self>) -> String {
+        all.into_iter().fold(effect, |text, downgrade| format!("{text}. It also {downgrade}"))
+    }
+
+    pub fn as_result(&self) -> String {
+        let Self { service, from, to } = self;
+        format!("{service} has gone back from PostgreSQL {from} to PostgreSQL {to}, the version of that data")
+    }
+}
+
+impl fmt::Display for Downgrade {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "takes {} back from PostgreSQL {} to PostgreSQL {}", self.service, self.from, self.to)
     }
 }
 

@@ -91,11 +91,18 @@ impl ServiceSettings {
     /// The variable of the restore command with the path of the dump.
     pub const DUMP: &str = "PONTOON_DUMP";
 
-    /// Its scripts run any version of PostgreSQL, upgrade it, replicate Valkey, and have a read-only account.
-    pub const REVISION: u32 = 1;
+    /// That of the built-in scripts.
+    pub const REVISION: u32 = 2;
 
+    /// Whether its scripts run any version of PostgreSQL, upgrade it, replicate Valkey, and have a read-only account.
     pub fn is_current(&self) -> bool {
-        self.revision >= Some(Self::REVISION)
+        self.revision >= Some(1)
+    }
+
+    /// Whether its scripts load all of a Valkey file, also into a new volume, and look for unlogged tables before an
+    /// upgrade with replicas.
+    pub fn copies_without_loss(&self) -> bool {
+        self.revision >= Some(2)
     }
 
     /// Whether Pontoon can find out if a standby has all writes of its primary.

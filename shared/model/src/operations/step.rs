@@ -124,6 +124,10 @@ pub enum Step {
         service: AppName,
         layout: Layout,
     },
+    /// Restarts a compose service if an earlier step has restarted one that it restarts with. From feature level 8 on.
+    RestartDependent {
+        app: AppName,
+    },
 }
 
 /// What the leader runs in the primary of a PostgreSQL service. Each can be repeated.
@@ -183,6 +187,7 @@ impl Step {
             | Self::Volumes { app, .. }
             | Self::RollBack { app, .. }
             | Self::PullImage { app }
+            | Self::RestartDependent { app }
             | Self::DeployImage { app } => Some(app),
             Self::CopyProject { .. }
             | Self::DeployProject { .. }
@@ -239,6 +244,7 @@ impl fmt::Display for Step {
             Self::RollBack { app, to, .. } => write!(f, "rolling {app} back to {to}"),
             Self::PullImage { app } => write!(f, "pulling the newest image of {app}"),
             Self::DeployImage { app } => write!(f, "deploying {app} with the new image"),
+            Self::RestartDependent { app } => write!(f, "restarting {app}, as its depends_on asks"),
             Self::Run { service, script: Script::Analyze } => write!(f, "collecting the statistics of {service}"),
             Self::Run { service, script: Script::Preload(name) } => write!(f, "setting {service} to preload {name}"),
             Self::Run { service, script: Script::CreateExtension(name) } => write!(f, "creating {name} in {service}"),

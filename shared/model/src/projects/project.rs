@@ -151,6 +151,9 @@ pub struct ProjectService {
     /// The services under its `depends_on`, as of the last deploy that changed it.
     #[since(7)]
     pub needs: BTreeSet<String>,
+    /// Those of them with `restart: true`, as of the last deploy of the project.
+    #[since(8)]
+    pub restarts_with: BTreeSet<String>,
 }
 
 /// What the next deploy of a service is compared with.

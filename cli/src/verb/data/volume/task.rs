@@ -8,8 +8,8 @@ use pontoon_api::call;
 use pontoon_api::data::volumes::AppData;
 use pontoon_api::states::ServoState;
 use pontoon_model::{
-    AppName, Architecture, BaseReason, HostName, Place, RecoveryTarget, Replaced, RestorableRange, Timestamp,
-    VolumeAction, VolumeSnapshot,
+    AppName, Architecture, BaseReason, Downgrade, HostName, Place, RecoveryTarget, Replaced, RestorableRange,
+    Timestamp, VolumeAction, VolumeSnapshot,
 };
 
 use super::ranges::utc;
@@ -127,7 +127,7 @@ pub(crate) async fn restore_from(
         }
     }
     wait::warn_before_restart(&session.client, &before.apps).await;
-    args.yes.confirm(app, &effect)?;
+    args.yes.confirm(app, &Downgrade::added_to(effect, &before.downgrade(before, snapshot)))?;
     let data = run(session, app, VolumeAction::Restore { snapshot, to: args.to, until, from: None }).await?;
     let done = format!(
         "restored snapshot {snapshot} of {app}{} on {}. Writes after {time} {}; the previous files were set aside \
@@ -203,6 +203,9 @@ pub(super) async fn follow(
         if let Some(saved) = data.leftovers.iter().filter_map(|one| one.saved_as.as_ref()).find(|one| one.task == id) {
             progress
                 .line(&format!("`pontoon volume restore {} --app {app}` brings back the replaced data", saved.number));
+        }
+        if let Some(downgrade) = data.downgrades.get(&id) {
+            progress.line(&format!("warning: {}", downgrade.as_result()));
         }
         if !matches!(action, VolumeAction::Snapshot | VolumeAction::Destroy | VolumeAction::Failover { .. }) {
             progress.now(&format!("starting {app} on {}", host(&data)));

@@ -13,7 +13,7 @@ use pontoon_model::{
 use crate::apps::lifecycle::nothing_live;
 use crate::data::commands::{AdvanceVolumeTask, BeginImport, StartVolumeTask, TaskStep};
 use crate::data::{older_volumes, recovery, volume_replica, volumes, wal_archive};
-use crate::level::{CAREFUL_FAILOVER, LOSSLESS_FAILOVER};
+use crate::level::{CAREFUL_FAILOVER, LOCKS_FOLLOW_DATA, LOSSLESS_FAILOVER};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::placement::{self, RunsOn, Want};
 use crate::state::State;
@@ -190,15 +190,15 @@ impl State {
             format!("{host} runs an older Pontoon, which cannot import volumes; upgrade it first")
         } else {
             let location = Location::on(&host, VolumesRow::folder_of(app, volume, self.header.index));
-            self.add_leftover(
-                app,
-                location,
-                "an import that has not finished",
-                Some(self.header.time.plus(IMPORT_TIMEOUT)),
-            );
+            self.reserve_upload(app, location);
             return Ok(Reply::Done);
         };
         Err(Rejected::conflict(refusal))
+    }
+
+    pub(crate) fn reserve_upload(&mut self, app: &AppName, location: Location) {
+        let until = self.header.time.plus(IMPORT_TIMEOUT);
+        self.add_leftover(app, location, "an import that has not finished", Some(until));
     }
 
     fn mounts_volume(&self, owner: &AppName, name: &str) -> bool {
@@ -514,6 +514,9 @@ impl State {
             app.scale.insert(process.clone(), Scale { count: Count::default(), ..app.scale_of(process) });
         }
         self.put_app(app);
+        if self.feature_level() >= LOCKS_FOLLOW_DATA {
+            self.pass_lock_on(name, &standby);
+        }
         self.redirect_links(name, Some(&standby));
         self.end_volume_task(name, None);
         Ok(())

@@ -80,7 +80,7 @@ pub(crate) fn awaits_first_base(state: &State, app: &AppName) -> bool {
 impl State {
     /// A database of the app that cannot be restored to this moment yet, but soon.
     pub(crate) fn database_without_base(&self, app: &AppName) -> Option<AppName> {
-        let attached = self.links_of(app).filter(|(_, link)| link.variable.is_some());
+        let attached = self.links_of(app).filter(|(_, link)| link.variable.is_some() && !link.read_only && !link.read);
         attached.map(|(_, link)| &link.app).find(|service| awaits_first_base(self, service)).cloned()
     }
 }

@@ -10,6 +10,7 @@ use pontoon_model::{AppName, Deployment, Phase, Release, Timestamp};
 use super::commands::Advance;
 use super::next::{COMPLETE, Next, begin_with, fail, follow_build, follow_watched_deployment, wait};
 use super::steps::of_app;
+use crate::apps::commands::Restart;
 use crate::builds::commands::DeployImage;
 use crate::builds::storage::is_needed;
 use crate::outcome::Rejected;
@@ -28,7 +29,9 @@ pub fn plan(state: &State, app: &AppName, author: Author) -> Result<Plan, Reject
     if state.volumes_of(state.data_owner(app)).is_some() {
         steps.push(Step::BackUp { service: app.clone() });
     }
+    let dependents = order::dependents(state, app, &apps);
     steps.extend(apps.into_iter().map(|app| Step::DeployImage { app }));
+    steps.extend(dependents.into_iter().map(|app| Step::RestartDependent { app }));
     Ok(of_app(state, Kind::UpdateImage, app, steps, author))
 }
 
@@ -96,6 +99,21 @@ pub(super) fn begin_deploy(state: &State, operation: &Operation, app: &AppName) 
     begin_with([DeployImage { app: app.clone(), build }.into()])
 }
 
+pub(super) fn begin_restart(state: &State, operation: &Operation, app: &AppName) -> Next {
+    let was_restarted = |needed: &AppName| {
+        operation.taken().any(|(step, begun)| step.app() == Some(needed) && !begun.deployments.is_empty())
+    };
+    let Some(row) = state.app(app).filter(|row| row.live.is_some()) else { return begin_with([]) };
+    if !order::restarts_with(state, app).any(was_restarted) {
+        return begin_with([]);
+    }
+    // A restart would cancel that deploy.
+    if row.deployment.is_some() {
+        return wait(format!("{app} is being deployed"));
+    }
+    begin_with([Restart { app: app.clone() }.into()])
+}
+
 /// Whether a deployment would start nothing. It wakes an app that only sleeps.
 fn is_scaled_to_zero(state: &State, app: &AppName) -> bool {
     let Some((row, live)) = state.app(app).zip(state.live_release(app)) else { return false };
@@ -143,7 +161,7 @@ fn deployment_of<'a>(state: &'a State, begun: &Begun) -> Option<&'a Deployment> 
 /// The jobs that have run with their new image, or have tried to.
 fn jobs_run(operation: &Operation) -> Vec<&str> {
     let deployed = operation.taken().filter(|(_, begun)| !begun.deployments.is_empty());
-    let apps = deployed.filter_map(|(step, _)| step.app());
+    let apps = deployed.filter(|(step, _)| matches!(step, Step::DeployImage { .. })).filter_map(|(step, _)| step.app());
     apps.filter(|app| !is_subject(operation, app)).map(AppName::as_str).collect()
 }
 
@@ -157,6 +175,9 @@ pub(super) fn remove_unused_releases(state: &mut State, operation: &Operation) {
 }
 
 pub(super) fn what_is_left(state: &State, operation: &Operation, app: &AppName) -> String {
+    if let Some(Step::RestartDependent { app: other }) = operation.current() {
+        return format!("{app} runs the new image; `pontoon restart --app {other}` tries the restart again");
+    }
     let jobs = jobs_run(operation).join(", ");
     let own = operation.taken().find(|(step, begun)| step.app() == Some(app) && !begun.deployments.is_empty());
     if own.is_none() && jobs.is_empty() {

@@ -51,3 +51,26 @@ pub(super) fn jobs_before(state: &State, app: &AppName, author: &Author) -> Vec<
     jobs.sort_by_key(|job| position(state, job));
     jobs
 }
+
+/// The apps under its `depends_on` that have `restart: true`.
+pub(super) fn restarts_with<'a>(state: &'a State, app: &'a AppName) -> impl Iterator<Item = &'a AppName> {
+    state.project_of(app).into_iter().flat_map(move |project| {
+        let names = project.service_of(app).into_iter().flat_map(|(_, service)| &service.restarts_with);
+        names.filter_map(|name| Some(&project.services.get(name)?.app))
+    })
+}
+
+/// The services that restart with one of `updated`, or with each other, in their order. A job does not run again.
+pub(super) fn dependents(state: &State, app: &AppName, updated: &[AppName]) -> Vec<AppName> {
+    let services = state.project_of(app).into_iter().flat_map(|project| project.services.values());
+    let mut others = Vec::from_iter(services.map(|service| &service.app));
+    others.retain(|other| !updated.contains(other) && !is_job(state, other));
+    others.sort_by_cached_key(|other| position(state, other));
+    let mut found = Vec::new();
+    for other in others {
+        if restarts_with(state, other).any(|needed| updated.contains(needed) || found.contains(needed)) {
+            found.push(other.clone());
+        }
+    }
+    found
+}

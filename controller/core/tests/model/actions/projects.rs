@@ -126,8 +126,10 @@ pub fn deploy_compose(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
             return None;
         }
         let action = service_action(cluster, dice, &app, mounted, flaw);
-        services
-            .insert(service.to_owned(), ServicePlan { app, aliases: [service.into()].into(), domains: vec![], action });
+        let restarts = service == "web" && cluster.state.feature_level() >= pontoon_core::level::DEPENDENT_RESTARTS;
+        let others = file.iter().map(|(other, _)| (*other).to_owned()).filter(|other| restarts && other != service);
+        let (aliases, restarts_with) = ([service.into()].into(), others.collect());
+        services.insert(service.to_owned(), ServicePlan { app, aliases, domains: vec![], action, restarts_with });
     }
     let domain = dice.one_in(6).then(|| dice.of(&DOMAINS));
     services.get_mut("web")?.domains.extend(domain.map(name::<Domain>));

@@ -30,7 +30,7 @@ impl Cluster {
             let (program, placed_at) = (number_of(spec.bundle), servo.created_at);
             let was_live = state.live_release(app).is_some_and(|live| live.bundle == spec.bundle);
             let migration = Migration { app: self.records.identities.apps[app], program, placed_at, was_live };
-            for (_, link) in state.links_of(app).filter(|(_, link)| link.variable.is_some()) {
+            for (_, link) in state.links_of(app).filter(|(_, link)| link.variable.is_some() && !link.read_only) {
                 self.write(app, &link.app, Some(migration));
             }
         }
@@ -38,7 +38,9 @@ impl Cluster {
             matches!(operation.current(), Some(Step::Import { replace: true, .. }))
                 && operation.current_begun().is_some_and(|begun| begun.servo == Some(servo.id))
         });
-        if replaces_data && self.server(app).is_some() {
+        if let Some(VolumeMount { folder, .. }) = spec.volumes.get("/new") {
+            self.store(app, Store::Folder(servo.host.clone(), folder.clone()));
+        } else if replaces_data && self.server(app).is_some() {
             self.archive(app);
             for folder in folders(&state, app).into_values() {
                 let replaced = std::mem::take(self.store(app, folder));

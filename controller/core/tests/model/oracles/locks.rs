@@ -16,13 +16,18 @@ pub struct Locks {
     projects: BTreeSet<ProjectName>,
 }
 
-pub fn after_command(cluster: &mut Cluster, command: &Command) {
+pub fn after_command(cluster: &mut Cluster, before: &State, command: &Command) {
     let Locks { apps, projects } = &mut cluster.records.locks;
     match command {
         Command::ProtectApp(ProtectApp { app, is_protected: true }) => apps.insert(app.clone()),
         Command::ProtectApp(ProtectApp { app, is_protected: false }) => apps.remove(app),
         Command::ChangeProject(ChangeProject { project, lock: Some(true), .. }) => projects.insert(project.clone()),
         Command::ChangeProject(ChangeProject { project, lock: Some(false), .. }) => projects.remove(project),
+        Command::AdvanceVolumeTask(AdvanceVolumeTask { app, step: TaskStep::Promoted, .. })
+            if apps.contains(app) && before.feature_level() >= pontoon_core::level::LOCKS_FOLLOW_DATA =>
+        {
+            apps.insert(before.standby_of(app).unwrap().clone())
+        }
         _ => false,
     };
 }

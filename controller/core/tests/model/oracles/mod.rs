@@ -73,7 +73,7 @@ pub fn after_entry(cluster: &mut Cluster, before: &State, commands: &[Command]) 
         projects::after_command(cluster, before, command);
         data::after_command(cluster, before, command);
         live_data::after_command(cluster, before, command);
-        locks::after_command(cluster, command);
+        locks::after_command(cluster, before, command);
         trash::after_command(cluster, before, command);
         replacing::after_command(cluster, before, command);
         rollbacks::after_command(cluster, before, command);

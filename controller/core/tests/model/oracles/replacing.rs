@@ -99,7 +99,7 @@ fn check_unattended_restart(cluster: &mut Cluster, app: &AppName) {
 }
 
 pub fn check_updated_image(cluster: &mut Cluster, plan: &Plan) {
-    let (Some(Step::DeployImage { app }), Author::Cluster) = (plan.steps.last(), &plan.author) else { return };
+    let (Kind::UpdateImage, Some(app), Author::Cluster) = (plan.kind, &plan.app, &plan.author) else { return };
     let state = &cluster.state;
     let previous = state.app(app).and_then(|row| state.release(app, row.rolls_back_to()?));
     let [old, new] = [previous, state.live_release(app)].map(|release| data_volume(cluster, release?));

@@ -144,6 +144,9 @@ async fn roll_back_with_data(mut form: Submitted, Path(app): Path<AppName>) -> A
         effects.push("Other apps use these databases, and lose their writes too.".to_owned());
     }
     effects.extend(planned.unchanged.iter().map(|name| format!("{name} cannot go back, and stays as it is.")));
+    let out_of_reach = planned.out_of_reach.iter();
+    effects.extend(out_of_reach.map(|name| format!("That command could not write to {name}, which stays as it is.")));
+    effects.extend(planned.downgrades.iter().map(|downgrade| format!("This {downgrade}.")));
     if planned.live != Some(planned.to) {
         effects.push(super::restart_effect(&form.api, &app).await?);
     }

@@ -30,6 +30,11 @@ fn effect(service: Option<&Service>) -> String {
     )
 }
 
+/// A sentence with a space before it, or nothing.
+pub(super) fn downgrade(data: &AppData, number: u32) -> String {
+    data.downgrade(data, number).map(|downgrade| format!(" This {downgrade}.")).unwrap_or_default()
+}
+
 pub(super) fn draw(data: &AppData, service: Option<&Service>, hosts: &[pontoon_api::Host], is_lost: bool) -> Markup {
     let (app, effect) = (&data.app, effect(service));
     let list =
@@ -50,7 +55,7 @@ pub(super) fn draw(data: &AppData, service: Option<&Service>, hosts: &[pontoon_a
                 } @else {
                     div.actions {
                         @if one.added.is_some() { (ui::offer(Endpoint::ListSnapshotFiles, format!("/apps/{app}/data/files?snapshot={}", one.number), "Files")) }
-                        (restore.ask(format!("{app} goes back to {} UTC. {effect}", text::utc(one.at.0))))
+                        (restore.ask(format!("{app} goes back to {} UTC. {effect}{}", text::utc(one.at.0), downgrade(data, one.number))))
                     }
                 }
             }
@@ -138,6 +143,7 @@ async fn to_time(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
         form.confirm(html! { p { (copy) " gets the data of " (when) ". " (app) " stays as it is." } })?;
         return super::fork::create(&form, ForkedData { from: app, snapshot: Some(snapshot), until }).await;
     }
-    form.confirm(notices(Tone::Warning, [format!("{app} goes back to {when}. {}", effect(Some(&service)))]))?;
+    let effect = format!("{app} goes back to {when}. {}{}", effect(Some(&service)), downgrade(&data, snapshot));
+    form.confirm(notices(Tone::Warning, [effect]))?;
     start(&form, &app, VolumeAction::Restore { snapshot, to: None, until, from: None }).await
 }

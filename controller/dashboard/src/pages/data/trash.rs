@@ -15,6 +15,7 @@ async fn show(api: Api) -> Answer<Markup> {
     let list = List::new("deleted things", &all, |one| one.what.to_string()).or(Icon::Archive, "The trash is empty.");
     let list = list.table(&["What", "Project", "Deleted", "By", "Kept until", ""], |one| {
         let form = |endpoint, path, verb| Form::new(endpoint, path, verb).hidden("deletion", one.id).subject(&one.what);
+        let restore = form(Endpoint::Undelete, "/trash/restore", "Restore");
         let code = Field::text("code", "Code of your authenticator app").required();
         html! {
             th scope="row" { (one.what) }
@@ -23,7 +24,7 @@ async fn show(api: Api) -> Answer<Markup> {
             td { @if let Some(user) = &one.user { (user) } @else { "a token" } }
             td { (time(one.kept_until)) }
             td { div.actions {
-                (form(Endpoint::Undelete, "/trash/restore", "Restore"))
+                @if let Some(downgrade) = &one.downgrade { (restore.ask(format!("This {downgrade}."))) } @else { (restore) }
                 (form(Endpoint::Purge, "/trash/purge", "Delete now").fields([code]).ask("This cannot be undone."))
             } }
         }

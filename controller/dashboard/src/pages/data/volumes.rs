@@ -41,7 +41,11 @@ pub(super) fn task(data: &AppData) -> Markup {
         @for (_, one) in ended.take(3) {
             li data-key=(one.id) {
                 (badge(Tone::good_if(one.error.is_none()), if one.error.is_none() { "finished" } else { "failed" }))
-                div { (one.action) @if let Some(error) = &one.error { p.error { (message(error.as_str())) } } }
+                div {
+                    (one.action)
+                    @if let Some(error) = &one.error { p.error { (message(error.as_str())) } }
+                    @if let Some(downgrade) = data.downgrades.get(&one.id) { p { (downgrade.as_result()) "." } }
+                }
                 span.hint { (time(one.at.0)) }
             }
         }
@@ -133,7 +137,10 @@ fn replica(replica: &Replica, failover: &Markup) -> Markup {
 fn leftovers(data: &AppData) -> Markup {
     let restore = |number: u32| {
         let form = action(Endpoint::StartVolumeTask, &data.app, "restore", "Bring back").hidden("item", number);
-        form.ask("The app restarts on these files, and on those set aside with them. Its current ones are set aside.")
+        form.ask(format!(
+            "The app restarts on these files, and on those set aside with them. Its current ones are set aside.{}",
+            super::restore::downgrade(data, number)
+        ))
     };
     let list = List::new("unused files", &data.leftovers, |one| one.location.path.clone());
     let list = list.table(&["Folder", "Location", "Why", "Deleted", ""], |one| {

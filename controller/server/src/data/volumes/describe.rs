@@ -74,5 +74,8 @@ pub(crate) fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData 
         archive_error: archive.error,
         replica: crate::data::volumes::replica::describe(state, app),
         architecture: pontoon_core::data::volumes::data_architecture(state, app).cloned(),
+        postgres: state.postgres_version(app),
+        postgres_of_backups: state.versions_of_backups(app),
+        downgrades: state.past_downgrades(app),
     }
 }
