@@ -36,6 +36,7 @@ def main() -> None:
             "sources": lambda: cluster.sources(visitor, folder),
             "picked": lambda: cluster.picked(visitor, folder),
             "uploads": lambda: data.uploads(visitor),
+            "older-version": lambda: data.older_version(visitor),
             "first-day": lambda: data.first_day(visitor, folder),
             "service": lambda: data.service(visitor, folder),
             "standby": lambda: data.add_standby(visitor),

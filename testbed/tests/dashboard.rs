@@ -103,6 +103,7 @@ fn a_cancelled_upload_replaces_nothing_and_a_downloaded_snapshot_can_be_imported
     sql("CREATE TABLE kept AS SELECT 42")?;
     let source = app::copy_of("procfile-hello", folder.path())?;
     std::fs::write(source.join("pontoon.toml"), "[volumes]\ndata = { path = \"/data\" }")?;
+    cluster.run(&["app", "create", "files"])?.ok()?;
     cluster.run(&["deploy", &source.to_string_lossy(), "--app", "files"])?.ok()?;
     in_app("mkdir /data/photos && echo kept >/data/photos/a")?;
     run(&python, &cluster, &source, "uploads")?;
@@ -112,6 +113,17 @@ fn a_cancelled_upload_replaces_nothing_and_a_downloaded_snapshot_can_be_imported
         ensure!(files.trim() == "/data/photos/a:kept", "{files}");
         Ok(())
     })
+}
+
+#[test]
+fn a_restore_across_an_upgrade_names_the_version_in_a_browser() -> Result<()> {
+    let what = "an older version in a browser";
+    let Some(python) = driver_or_skip(what).filter(|_| skip::root_or_skip(what)) else { return Ok(()) };
+    let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    for command in ["db create postgres db", "db backup db", "db upgrade db --version 18"] {
+        cluster.run(&Vec::from_iter(command.split(' ')))?.ok()?;
+    }
+    run(&python, &cluster, &folder.path().join("none"), "older-version")
 }
 
 #[test]

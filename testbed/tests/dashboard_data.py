@@ -200,3 +200,11 @@ def uploads(visitor: Visitor) -> None:
     visitor.open("/apps/files/data")
     visitor.in_dialog("Import into data", {"Archive": "all.tar.zst"})
     visitor.until("finished importing")
+
+
+def older_version(visitor: Visitor) -> None:
+    visitor.open("/apps/db/data")
+    visitor.press("button", "Restore snapshot 1")
+    visitor.sees("This takes db back from PostgreSQL 18 to PostgreSQL 17.")
+    visitor.send("Restore snapshot 1")
+    visitor.until("db has gone back from PostgreSQL 18 to PostgreSQL 17")
