@@ -1,10 +1,16 @@
 """Apps with databases. dashboard.py runs these."""
 
 import re
+import select
+import socket
+import socketserver
 import tarfile
+import threading
 import time
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from dashboard_apps import create
 from dashboard_cluster import server
@@ -165,32 +171,55 @@ def lost_host(visitor: Visitor) -> None:
     visitor.until("State ready")
 
 
-def cancel_upload(visitor: Visitor, button: str, fields: dict[str, str], key: str) -> None:
+class SlowLine(socketserver.BaseRequestHandler):
+    """Passes a browser's connection on, at about 300 kB/s."""
+
+    target: tuple[str, int]
+
+    def handle(self) -> None:
+        with socket.create_connection(self.target) as controller, suppress(OSError):
+            while readable := select.select([self.request, controller], [], [], IMAGE_PATIENCE)[0]:
+                for source in readable:
+                    if not (data := source.recv(16_384)):
+                        return
+                    (controller if source is self.request else self.request).sendall(data)
+                    time.sleep(0.05 if source is self.request else 0)
+
+
+def cancel_upload(visitor: Visitor, path: str, button: str, fields: dict[str, str], key: str) -> None:
     """Sends a dialog's form over a slow line, and closes the dialog meanwhile."""
-    line = visitor.page.context.new_cdp_session(visitor.page)
-    speed = {"offline": False, "latency": 0, "downloadThroughput": -1}
-    line.send("Network.enable")
-    line.send("Network.emulateNetworkConditions", {**speed, "uploadThroughput": 100_000})
-    visitor.in_dialog(button, fields)
-    visitor.page.wait_for_timeout(3_000)
-    with visitor.page.expect_event("requestfailed", lambda request: request.method == "POST", timeout=10_000):
-        visitor.page.locator("dialog[open] .close").press(key)
-    line.send("Network.emulateNetworkConditions", {**speed, "uploadThroughput": -1})
+    url = urlsplit(visitor.page.url)
+    SlowLine.target = (url.hostname, url.port)
+    with socketserver.ThreadingTCPServer((url.hostname, 0), SlowLine) as line, visitor.second_tab() as slow:
+        line.daemon_threads = True
+        threading.Thread(target=line.serve_forever, daemon=True).start()
+        slow.page.goto(f"http://{url.hostname}:{line.server_address[1]}{path}")
+        slow.press("button", button)
+        for label, text in fields.items():
+            slow.fill(label, text)
+        # Not with `send`, which waits for the answer.
+        slow.front().get_by_role("button", name=button).press("Enter")
+        slow.page.wait_for_timeout(3_000)
+        assert slow.page.locator("dialog[open] [aria-busy]").count() == 1, slow.text()
+        with slow.page.expect_event("requestfailed", lambda request: request.method == "POST", timeout=10_000):
+            slow.page.locator("dialog[open] .close").press(key)
+        line.shutdown()
 
 
 def uploads(visitor: Visitor) -> None:
     """dashboard.rs has made the database `db` and the app `files`, and looks at their data afterwards."""
-    Path("large.sql").write_text("create table other ();\n" + "select 1;\n" * 300_000)
-    Path("large").write_bytes(bytes(3_000_000))
+    Path("large.sql").write_text("create table other ();\n" + "select 1;\n" * 3_000_000)
+    Path("large").write_bytes(bytes(30_000_000))
     with tarfile.open("large.tar", "w") as archive:
         archive.add("large")
-    visitor.open("/apps/db/data")
-    cancel_upload(visitor, "Import", {"Replace all its data, if it is not empty": "on", "Or a dump": "large.sql"}, "Enter")
+    fields = {"Replace all its data, if it is not empty": "on", "Or a dump": "large.sql"}
+    cancel_upload(visitor, "/apps/db/data", "Import", fields, "Enter")
     visitor.open("/operations")
     visitor.until("importing into db")
-    expect(visitor.page.get_by_role("row", name="importing into db")).to_contain_text(re.compile("cancelled|failed"), timeout=60_000)
+    state = visitor.page.get_by_role("row", name="importing into db")
+    expect(state).to_contain_text(re.compile("cancelled|failed", re.IGNORECASE), timeout=60_000)
+    cancel_upload(visitor, "/apps/files/data", "Import into data", {"Archive": "large.tar"}, "Escape")
     visitor.open("/apps/files/data")
-    cancel_upload(visitor, "Import into data", {"Archive": "large.tar"}, "Escape")
     visitor.send("Take a snapshot")
     visitor.until("Restore snapshot")
     visitor.open(visitor.page.locator("a[href*='files?snapshot']").first.get_attribute("href"))
