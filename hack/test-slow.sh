@@ -16,7 +16,7 @@ readonly -a slices=(
     'scenarios::two_servers_and_a_home_3 servers::install'
     'scenarios::three_sites_1 servers::package'
     'scenarios::three_sites_2 servers::upkeep'
-    'scenarios::three_sites_3 released::from_1_0'
+    'scenarios::three_sites_3 released::from_1_1'
     'scenarios::three_sites_4 backups'
     'released::everyday findings git_sync'
     'torture::seeds names nat point_in_time'
@@ -29,7 +29,7 @@ readonly -a nightly=(
     # They test our checks, or the lab itself.
     torture::each_check lab simulation::tests::planted replication::asynchronous replication::forcing
     # They need other engines, Ansible, a gigabyte, or one more build of Pontoon.
-    engines servers::nightly released::from_0_2 released::from_0_3 nat::a_released upgrade
+    engines servers::nightly released::from_0_2 released::from_0_3 released::from_1_0 nat::a_released upgrade
     # They need the machine to themselves.
     dashboard faults
     # More cases of features that `make verify` tests too, for which its 150 minutes have no room.

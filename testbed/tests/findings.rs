@@ -150,6 +150,92 @@ fn uploads_of_all_servos_and_hosts_end_in_the_volume() -> Result<()> {
 }
 
 #[test]
+fn an_app_keeps_what_it_writes_without_being_asked_and_no_request_fails() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[("photos/shipped", "shipped")])? else { return Ok(()) };
+    shop.until_found("")?;
+    shop.get("/do/upload/first")?;
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, "project = \"default\"")?;
+    let pruned = shop.0.run(&["project", "apply", &file.path().to_string_lossy(), "--prune"])?;
+    ensure!(pruned.code == 1 && format!("{pruned:?}").contains("shop has written /app/photos"), "{pruned:?}");
+
+    let (is_done, mut visits) = (std::sync::atomic::AtomicBool::new(false), 0_u32);
+    let restarted = std::thread::scope(|scope| {
+        let restarting = scope.spawn(|| {
+            let restarted = shop.0.run(&["env", "set", "A=1", "--app", "shop"]);
+            is_done.store(true, std::sync::atomic::Ordering::Relaxed);
+            restarted
+        });
+        while !is_done.load(std::sync::atomic::Ordering::Relaxed) {
+            visits += 1;
+            let count = shop.get("/do/count")?;
+            ensure!(count == visits.to_string(), "visit {visits} was answered with {count}");
+        }
+        restarting.join().map_err(|_| anyhow::anyhow!("the restart has panicked"))?
+    })?;
+    ensure!(restarted.stderr.contains("`pontoon volume remove app-photos --app shop` undoes that"), "{restarted:?}");
+
+    shop.run("rollback")?;
+    ensure!(shop.get("/do/count")? == (visits + 1).to_string());
+    ensure!([shop.get("/photos/shipped")?, shop.get("/photos/2027/first")?] == ["shipped", "first"]);
+    shop.0.run(&["run", "--app", "shop", "test -s shop.db -a -s photos/2027/first"])?.ok()?;
+
+    shop.run("volume remove app-photos --yes")?;
+    shop.get("/do/upload/second")?;
+    shop.run("restart")?;
+    ensure!(shop.0.get(0, "shop.localhost", "/photos/2027/second")?.0 == 404);
+    ensure!(shop.get("/do/count")? == (visits + 2).to_string());
+    Ok(())
+}
+
+#[test]
+fn a_file_that_is_saved_by_renaming_is_in_snapshots_and_restores_and_one_offs() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[])? else { return Ok(()) };
+    let shell = |verb, script: &str| anyhow::Ok(shop.0.run(&[verb, "--app", "shop", script])?.ok()?.trim().to_owned());
+    let save = |verb, text: &str| shell(verb, &format!("echo {text} >new; mv new state.json"));
+    shop.until_found("")?;
+    save("exec", "first")?;
+    shop.run("volume adopt")?;
+    save("run", "second")?;
+    until("the one-off's version", PATIENCE, || {
+        ensure!(shell("exec", "cat state.json")? == "second");
+        Ok(())
+    })?;
+    save("exec", "third")?;
+    ensure!(shell("run", "cat state.json")? == "third");
+    save("exec", "fourth")?;
+    shop.run("volume snapshot")?;
+    save("exec", "damaged")?;
+    shop.run("volume restore --yes")?;
+    ensure!(shell("exec", "cat state.json")? == "fourth");
+
+    save("exec", "fifth")?;
+    shop.run("volume remove loose-files --yes")?;
+    shop.0.run(&["trash", "restore", "del1"])?.ok()?;
+    until("the volume from the trash", PATIENCE, || {
+        ensure!(shell("exec", "cat state.json")? == "fifth");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_preview_that_lacks_the_files_of_the_live_servo_is_not_promoted() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[("photos/shipped", "shipped")])? else { return Ok(()) };
+    shop.until_found("")?;
+    shop.get("/do/upload/first")?;
+    let folder = tempfile::tempdir()?;
+    let source = app::write(
+        folder.path(),
+        "shop",
+        &[("requirements.txt", ""), ("Procfile", "web: python3 -m http.server $PORT")],
+    )?;
+    shop.run(&format!("deploy {} --preview", source.display()))?;
+    let refused = shop.0.run(&["promote", "--app", "shop"])?.failed(1)?;
+    ensure!(refused.contains("shop has written /app/photos"), "{refused}");
+    Ok(())
+}
+
+#[test]
 fn services_that_are_empty_or_unused_are_named_until_they_are_not() -> Result<()> {
     let Some(shop) = Shop::deploy(&[])? else { return Ok(()) };
     for (kind, port, variable) in [("postgres", 5432, "A_URL"), ("mariadb", 3306, "B_URL")] {

@@ -44,6 +44,11 @@ fn from_1_0() -> Result<()> {
 }
 
 #[test]
+fn from_1_1() -> Result<()> {
+    upgrade_from(Version { name: "1.1", commit: "a4ae9b20", level: 7, replicates: true })
+}
+
+#[test]
 fn from_0_3_a_host_that_returns_keeps_its_writes_before_the_level_rises() -> Result<()> {
     if !skip::lab_or_skip("a failover during an upgrade") {
         return Ok(());

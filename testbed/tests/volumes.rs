@@ -91,7 +91,7 @@ fn what_an_app_writes_to_a_volume_outlives_deploys_and_restarts() -> Result<()> 
 }
 
 #[test]
-fn a_volume_of_an_image_is_kept_and_a_database_outside_it_is_named() -> Result<()> {
+fn a_volume_of_an_image_is_kept_and_a_database_outside_it_is_adopted() -> Result<()> {
     if !python_or_skip("volumes") || !root_or_skip("reading what a container has written") {
         return Ok(());
     }
@@ -121,8 +121,9 @@ fn a_volume_of_an_image_is_kept_and_a_database_outside_it_is_named() -> Result<(
     };
     until_seen("/srv/shop.db")?;
     let restarted = cluster.run(&["restart", "--app", "diary"])?;
-    ensure!(restarted.stderr.contains("has written /srv/shop.db outside any volume"), "{restarted:?}");
+    ensure!(restarted.stderr.contains("`pontoon volume remove srv --app diary` undoes that"), "{restarted:?}");
     deploy()?.ok()?;
+    cluster.run(&["exec", "--app", "diary", "test -s /srv/shop.db"])?.ok()?;
     ensure!(cluster.get(0, HOST, "/")?.1.contains("/first"));
 
     fs::write(source.join("pontoon.toml"), "[volumes]\nrenamed = { path = \"/data\" }\n")?;
@@ -136,7 +137,8 @@ fn a_volume_of_an_image_is_kept_and_a_database_outside_it_is_named() -> Result<(
     cluster.run(&["exec", "--app", "diary", "touch /data/shop.db"])?.ok()?;
     until_seen("/data/shop.db")?;
     let deployed = deploy()?;
-    ensure!(deployed.stderr.contains("has written /data/shop.db outside any volume"), "{deployed:?}");
+    ensure!(deployed.stderr.contains("has written /data, so that is now in the volume data-2"), "{deployed:?}");
+    cluster.run(&["exec", "--app", "diary", "test -e /data/shop.db"])?.ok()?;
     Ok(())
 }
 

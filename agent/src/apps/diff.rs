@@ -71,7 +71,7 @@ pub fn diff(want: &Assignment, have: &[Container], now: Timestamp) -> Vec<Action
     let have_by_id: BTreeMap<ServoId, &Container> = have.iter().map(|container| (container.servo, container)).collect();
     let wanted: BTreeMap<ServoId, &ServoSpec> = want.servos.iter().map(|spec| (spec.id, spec)).collect();
     let must_wait = |spec: &ServoSpec| {
-        // What it has written at the path of a new volume is set aside when its container is removed.
+        // Below feature level 8, a new volume gets what was written at its path once that container is removed.
         let lacks_volume = |old: &&ServoSpec| spec.volumes.keys().any(|path| !old.volumes.contains_key(path));
         let is_in_the_way = |other: &&Container| {
             other.state != State::Exited || !can_overlap(spec) || wanted.get(&other.servo).is_some_and(lacks_volume)

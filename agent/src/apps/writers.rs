@@ -1,5 +1,5 @@
 //! When a disk is nearly full, replaces the servo that has written the most into its container: its files go with the container, and
-//! the other apps of the host go on.
+//! the other apps of the host go on. A servo whose data cannot be copied stays, as removing it would free nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +29,7 @@ pub(crate) async fn watch(
             let written = if is_low { runtime.written().await } else { Vec::new() };
             let most = written.into_iter().max_by_key(|(_, bytes)| *bytes).filter(|(_, bytes)| *bytes >= LEAST);
             if let Some(found) = most
+                && runtime.copy_written(found.0).await.is_ok()
                 && largest.send(found).await.is_err()
             {
                 return;

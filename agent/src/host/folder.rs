@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags, openat};
 
 /// Each level of a walk takes a stack frame and a file descriptor.
-const MOST_DEPTH: usize = 64;
+pub(crate) const MOST_DEPTH: usize = 128;
 
 pub(crate) struct Folder(File);
 
@@ -30,10 +30,24 @@ impl Folder {
         self.0.metadata()
     }
 
+    pub(crate) fn read(&self) -> io::Result<fs::ReadDir> {
+        fs::read_dir(path_of(&self.0))
+    }
+
+    /// Of one entry, if it exists.
+    pub(crate) fn describe(&self, name: &OsStr) -> Option<Metadata> {
+        fs::symlink_metadata(self.entry(name)).ok()
+    }
+
+    /// In a container's layer: whether an entry began as a file of the image.
+    pub(crate) fn is_copied_up(&self, name: &OsStr) -> bool {
+        rustix::fs::lgetxattr(self.entry(name), "trusted.overlay.origin", &mut [0_u8; 0][..]).is_ok()
+    }
+
     /// Without those that are deleted meanwhile.
     pub(crate) fn entries(&self) -> io::Result<impl Iterator<Item = io::Result<(OsString, Metadata)>>> {
         let describe = |entry: fs::DirEntry| Ok((entry.file_name(), entry.metadata()?));
-        let all = fs::read_dir(path_of(&self.0))?.map(move |entry| entry.and_then(describe));
+        let all = self.read()?.map(move |entry| entry.and_then(describe));
         Ok(all.filter(|entry| !matches!(entry, Err(error) if error.kind() == io::ErrorKind::NotFound)))
     }
 
@@ -47,12 +61,16 @@ impl Folder {
         if name == ".." {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        Ok(openat(&self.0, name, flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
+        Ok(openat(&self.0, name, flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR)?.into())
     }
 
     /// A handle that cannot read. Opening a device or a pipe would have effects.
     fn handle(&self, path: &Path) -> io::Result<File> {
-        self.below(path.parent().unwrap_or(path))?.open_entry(path.file_name().unwrap_or_default(), OFlags::PATH)
+        let (parent, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default());
+        if parent.as_os_str().is_empty() {
+            return self.open_entry(name, OFlags::PATH);
+        }
+        self.below(parent)?.open_entry(name, OFlags::PATH)
     }
 
     pub(crate) fn has(&self, path: impl AsRef<Path>) -> bool {
@@ -68,36 +86,30 @@ impl Folder {
         File::open(path_of(&handle))
     }
 
-    /// Creates what is missing of `path`, for the owner of `like`.
-    pub(crate) fn create_below(&self, path: &Path, like: &Metadata) -> io::Result<Self> {
-        let mut folder = self.below("")?;
-        for name in path.iter().filter(|name| *name != "/") {
-            if folder.has(name) {
-                folder = folder.below(name)?;
-                continue;
+    /// Opens a file for reading and writing, and creates it if it is missing. Only for folders that no servo has.
+    pub(crate) fn open_to_write(&self, name: &OsStr) -> io::Result<File> {
+        self.open_entry(name, OFlags::RDWR | OFlags::CREATE)
+    }
+
+    /// Creates what is missing of `path`. Each new folder gets the rights that `like` has for its path.
+    pub(crate) fn create_below(&self, path: &Path, like: &dyn Fn(&Path) -> Option<Metadata>) -> io::Result<Self> {
+        let (mut folder, mut reached) = (self.below("")?, PathBuf::new());
+        for name in path {
+            reached.push(name);
+            let is_missing = name != "/" && !folder.has(name);
+            if is_missing {
+                fs::create_dir(folder.entry(name))?;
             }
-            fs::create_dir(folder.entry(name))?;
             folder = folder.below(name)?;
-            copy_rights(like, &folder.0)?;
+            if let Some(like) = is_missing.then(|| like(&reached)).flatten() {
+                folder.copy_rights_from(&like)?;
+            }
         }
         Ok(folder)
     }
 
-    /// Copies a file of another folder to `to` in this one, with its owner, mode and time. It appears whole.
-    pub(crate) fn copy_from(&self, other: &Self, from: &Path, to: &Path) -> io::Result<()> {
-        let (mut source, parent) = (other.file(from)?, other.below(from.parent().unwrap_or(from))?);
-        let folder = self.create_below(to.parent().unwrap_or(to), &parent.metadata()?)?;
-        let (mut copy, found) = (tempfile::NamedTempFile::new_in(path_of(&folder.0))?, source.metadata()?);
-        io::copy(&mut source, copy.as_file_mut())?;
-        copy_rights(&found, copy.as_file())?;
-        copy.as_file().set_modified(found.modified()?)?;
-        Ok(copy.persist(folder.entry(to.file_name().unwrap_or_default())).map(drop)?)
-    }
-
-    /// Creates the folders among the first `most` entries of another one. Apps count on the empty ones, too.
-    pub(crate) fn copy_folders_from(&self, other: &Self, most: usize) {
-        let copy = |path: &Path| self.create_below(path, &other.below(path)?.metadata()?);
-        other.files("".as_ref(), most, &|path| copy(path).is_ok());
+    pub(crate) fn copy_rights_from(&self, like: &Metadata) -> io::Result<()> {
+        copy_rights(like, &self.0)
     }
 
     pub(crate) fn sync_disk(&self) -> io::Result<()> {
@@ -110,8 +122,13 @@ impl Folder {
         self.walk(path, most, enters).files
     }
 
-    /// Like [`Self::files`].
-    pub(crate) fn walk(&self, path: &Path, most: usize, enters: &dyn Fn(&Path) -> bool) -> Walk {
+    /// Fails unless it has seen all.
+    pub(crate) fn all_files(&self, path: &Path) -> io::Result<Vec<Listed>> {
+        let walk = self.walk(path, usize::MAX, &|_| true);
+        if walk.is_incomplete { Err(io::Error::other("some folders cannot be read")) } else { Ok(walk.files) }
+    }
+
+    fn walk(&self, path: &Path, most: usize, enters: &dyn Fn(&Path) -> bool) -> Walk {
         let mut walk = Walk { files: Vec::new(), is_incomplete: false, entries_left: most };
         self.collect(path, enters, &mut walk);
         walk
@@ -129,7 +146,7 @@ impl Folder {
                 walk.files.push(Listed { path, metadata });
             } else if metadata.is_dir() && enters(&path) {
                 match self.below(name) {
-                    Ok(inner) if path.iter().count() < MOST_DEPTH => inner.collect(&path, enters, walk),
+                    Ok(inner) if path.iter().count() <= MOST_DEPTH => inner.collect(&path, enters, walk),
                     _ => walk.is_incomplete = true,
                 }
             }
@@ -137,10 +154,10 @@ impl Folder {
     }
 }
 
-pub(crate) struct Walk {
-    pub(crate) files: Vec<Listed>,
+struct Walk {
+    files: Vec<Listed>,
     /// It has reached a limit, or something that cannot be read.
-    pub(crate) is_incomplete: bool,
+    is_incomplete: bool,
     entries_left: usize,
 }
 
@@ -153,8 +170,8 @@ pub(crate) fn path_of(handle: &File) -> PathBuf {
     format!("/proc/self/fd/{}", handle.as_raw_fd()).into()
 }
 
-/// Without setuid and setgid.
-fn copy_rights(like: &Metadata, to: &File) -> io::Result<()> {
+/// A file loses setuid and setgid.
+pub(crate) fn copy_rights(like: &Metadata, to: &File) -> io::Result<()> {
     fchown(to, Some(like.uid()), Some(like.gid()))?;
-    to.set_permissions(fs::Permissions::from_mode(like.mode() & 0o777))
+    to.set_permissions(fs::Permissions::from_mode(like.mode() & if like.is_dir() { 0o3777 } else { 0o777 }))
 }

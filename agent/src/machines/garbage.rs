@@ -80,9 +80,9 @@ impl Garbage {
         if let Err(error) = collected {
             tracing::warn!(%error, "cannot remove unused files");
         }
-        let (shelf, now) = (Arc::clone(&self.shelf), pontoon_model::Timestamp(pontoon_kit::clock::unix_millis()));
-        if let Ok(Err(error)) = pontoon_kit::spawn_blocking(move || shelf.remove_expired(now)).await {
-            tracing::warn!(%error, "cannot remove the files that were set aside");
+        let shelf = Arc::clone(&self.shelf);
+        if let Ok(Err(error)) = pontoon_kit::spawn_blocking(move || shelf.collect_garbage()).await {
+            tracing::warn!(%error, "cannot remove unfinished copies of servos");
         }
     }
 

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use nix::sys::statvfs::statvfs;
 use pontoon_model::{CollectMap, CpuMillis, MemoryBytes, Pressure, ServoId};
-use pontoon_proto::observed::Written;
 use pontoon_proto::{HostUsage, ServoUsage, TagCheck, USAGE_EVERY};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -101,7 +100,8 @@ impl Meter {
     fn add_observations(&self, usage: &mut HostUsage) {
         usage.observed = self.observations.borrow().clone();
         usage.set_aside = self.shelf.list();
-        let surely_data = |place: &Written| place.database.clone().or(place.has_uploads.then(|| place.path.clone()));
+        let surely_data =
+            |place: &pontoon_model::Written| place.database.clone().or(place.has_uploads.then(|| place.path.clone()));
         let observed = usage.observed.iter();
         usage.unkept = observed.map(|(id, one)| (*id, one.written.iter().filter_map(surely_data).collect())).collect();
         usage.unkept.retain(|_, paths| !paths.is_empty());

@@ -310,7 +310,7 @@ pub trait Runtime: Send + Sync + 'static {
     /// Stops a servo with SIGTERM, and with SIGKILL after `grace`. Returns once it has exited.
     fn stop(&self, servo: ServoId, grace: Duration) -> BoxFuture<'_, Result<(), RuntimeError>>;
 
-    /// Removes a servo, and stops it first if it is still running. Its data may be set aside.
+    /// Removes a servo, and stops it first if it is still running. Its data is set aside.
     fn remove(&self, servo: ServoId) -> BoxFuture<'_, Result<(), RuntimeError>>;
 
     /// Returns the events from now on, until the receiver is dropped.
@@ -396,8 +396,31 @@ pub trait Runtime: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(None)))
     }
 
-    /// Moves files that were set aside into the volumes of a running servo. Each start does that, too.
-    fn fill_volumes<'a>(&'a self, _spec: &'a ServoSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    /// Says that a servo is up, so that its container may have data from now on.
+    fn note_up(&self, _servo: ServoId) {}
+
+    /// Gives these volumes the loose files that servos have replaced, before they are read.
+    fn complete_volumes<'a>(&'a self, _volumes: &'a [std::path::PathBuf]) -> BoxFuture<'a, std::io::Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// See [`pontoon_proto::Transfer::FindWritten`].
+    fn find_written<'a>(
+        &'a self,
+        _app: pontoon_model::AppId,
+        _disposable: &'a [String],
+        _copies: bool,
+    ) -> BoxFuture<'a, std::io::Result<pontoon_model::WrittenOnHost>> {
+        Box::pin(std::future::ready(Ok(pontoon_model::WrittenOnHost::default())))
+    }
+
+    /// Copies the data of a running servo, so that its container can be removed.
+    fn copy_written(&self, _servo: ServoId) -> BoxFuture<'_, std::io::Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Removes the container that has stayed because the copy in this folder could not be made, if there is one.
+    fn discard_written<'a>(&'a self, _folder: &'a str) -> BoxFuture<'a, std::io::Result<()>> {
         Box::pin(std::future::ready(Ok(())))
     }
 

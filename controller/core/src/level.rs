@@ -146,7 +146,7 @@ pub const WALLS: u32 = 6;
 /// From this level on a new backup target gets volumes every hour, can be an SFTP server, and has a recovery kit (decision 0053).
 pub const RESCUE: u32 = 6;
 
-/// From this level on the state knows what the backup target holds, and which copies it can no longer read (decision 0075).
+/// From this level on the state knows what the backup target holds, and what it can no longer read (decision 0075).
 pub const STORED_STATE: u32 = 8;
 
 /// From this level on, what is deleted stays in the trash for 48 hours, and a release command has a restore point (decision 0054).
@@ -216,6 +216,9 @@ pub const STORED_SETTINGS: u32 = 7;
 
 /// From this level on findings can be dismissed, and files outside volumes are set aside (decision 0066).
 pub const FINDINGS: u32 = 7;
+
+/// From this level on, what an app writes outside its volumes becomes a volume (decision 0072).
+pub const ADOPTION: u32 = 8;
 
 /// From this level on builds and one-offs can use memory that servos have reserved but leave idle (decision 0068).
 pub const IDLE_MEMORY: u32 = 7;

@@ -9,7 +9,7 @@ use pontoon_model::{AppName, Timestamp};
 
 use crate::apps::plan::{drain, gc, overdue, rollout};
 use crate::command::ApplyPlan;
-use crate::data::postgres_replication;
+use crate::data::{adoption, postgres_replication};
 use crate::machines::liveness;
 use crate::planner::observed::Observed;
 use crate::planner::{Draft, Plan, PlanInput};
@@ -49,7 +49,8 @@ pub(crate) fn settle(mut state: State, now: Timestamp) -> (State, BTreeMap<AppNa
     /// Planning settles sooner.
     const MOST_PASSES: usize = 20;
     // A new leader leaves hosts in the state that they are in.
-    let (observed, input) = (Observed::default(), PlanInput { now, leader_since: now });
+    let observed = Observed { expects_no_files: true, ..Observed::default() };
+    let input = PlanInput { now, leader_since: now };
     let mut waiting = BTreeMap::new();
     for _ in 0..MOST_PASSES {
         let draft = pass(&state, &observed, &input, &mut None, false);
@@ -74,7 +75,7 @@ fn pass<'a>(
     overdue::step(&mut draft);
     postgres_replication::plan::step(&mut draft);
     projects::plan::step(&mut draft);
-    rollout::step(&mut draft);
+    rollout::step(&mut draft, adoption::plan::holds);
     drain::step(&mut draft);
     gc::step(&mut draft);
     draft

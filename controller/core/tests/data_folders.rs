@@ -68,15 +68,16 @@ fn a_new_app_gets_a_volume_and_keeps_it() {
 }
 
 #[test]
-fn an_app_that_runs_already_or_has_several_servos_is_told_the_line_to_add() {
+fn an_app_with_several_servos_is_told_the_line_to_add_and_one_that_runs_already_adopts_its_files() {
     let two = Scale { count: Count::anywhere(2), size: Size::default() };
     let several = ReleaseSettings { initial_scale: [(ProcessName::web(), two)].into(), ..detected() };
-    let mut running = world();
+    let (mut running, mut large) = (world(), world());
     deploy(&mut running, &detected(), &[]);
-    for (mut world, settings) in [(world(), several), (running, detected())] {
-        let (volumes, notes) = deploy(&mut world, &settings, &["/database"]);
-        assert_eq!(volumes, "");
-        assert!(notes.starts_with("warning: ") && notes.contains(r#"database = { path = "/database" }"#), "{notes}");
+    assert_eq!(deploy(&mut running, &detected(), &["/database"]), Default::default());
+    let (volumes, notes) = deploy(&mut large, &several, &["/database"]);
+    assert_eq!(volumes, "");
+    assert!(notes.starts_with("warning: ") && notes.contains(r#"database = { path = "/database" }"#), "{notes}");
+    for mut world in [large, running] {
         assert_eq!(
             deploy(&mut world, &with_volume("data", "/database"), &["/database"]),
             ("data:/database".into(), String::new())

@@ -213,7 +213,9 @@ fn the_domains_around_one_are_those_above_and_below_it() {
 
     let mut world = World::with_apps();
     let all = ["a.org", "a.org/x", "*.a.org", "b.a.org", "*.b.a.org", "c.b.a.org", "ba.org", "a-b.org", "a.org.net"];
-    all.iter().for_each(|domain| drop(world.apply(add("shop", domain)).unwrap()));
+    for domain in all {
+        world.apply(add("shop", domain)).unwrap();
+    }
     let edge = world.state.edge();
     for own in edge.domains().map(|row| &row.domain) {
         let mut around = Vec::from_iter(edge.domains_around(own).map(|row| &row.domain));

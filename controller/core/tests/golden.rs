@@ -496,6 +496,14 @@ pub(crate) fn commands() -> Vec<Command> {
         NoteLosses { losses: [(name("db"), [(2, Some(Loss::Files))].into())].into() }.into(),
         NoteStoredState { since: Timestamp(4), stored: Some(stored_state()) }.into(),
         NoteKeptBackups { url: "s3://b".into(), added: ["new".into()].into(), removed: ["old".into()].into() }.into(),
+        NoteWrittenFiles {
+            app: name("web"),
+            id: AppId(4),
+            is_check: true,
+            deployment: Some(DeploymentId(3)),
+            hosts: written(),
+        }
+        .into(),
         ProtectApp { app: name("db"), is_protected: true }.into(),
         DismissFinding { app: name("web"), id: "page_fails".into(), is_dismissed: true }.into(),
         Undelete::new(DeletionId(1)).into(),
@@ -597,10 +605,48 @@ fn rows_with_versions(text: &mut Samples, at: Timestamp) {
         Some(SavedAs { number: 3, volume: "data".into(), task: 6, postgres, by_upgrade: true });
     copies.ended[0].action = VolumeAction::Upgrade { version: PostgresVersion(18), is_rehearsal: true, generation: 7 };
     row(text, "CopiesRow.postgres", &CopiesRow { app: name("db"), copies });
-    let volumes = [("data".into(), Volume { created_at: at, generation: 7, has_files: false, postgres })].into();
+    let volumes =
+        [("data".into(), Volume { created_at: at, generation: 7, has_files: false, postgres, adopted: None })].into();
     row(text, "VolumesRow.postgres", &VolumesRow { app: name("db"), host: name("a"), volumes });
     let links = [("db".into(), Link { read_only: true, ..link() })].into();
     row(text, "LinksRow.read_only", &LinksRow { app: name("web"), links });
+}
+
+fn set_aside() -> SetAside {
+    let (path, database) = ("/app/a.db".to_owned(), Some("/app/a.db".into()));
+    let kept = vec![Written { path, is_loose: true, files: 1, size: MemoryBytes(2), database, has_uploads: true }];
+    let (folder, release, error) = ("_set-aside/s1-a".into(), Some(ReleaseNumber(2)), Some("why".into()));
+    SetAside { folder, app: AppId(4), servo: ServoId(1), at: Timestamp(5), kept, release, fate: Fate::Undecided, error }
+}
+
+fn written() -> std::collections::BTreeMap<HostName, WrittenOnHost> {
+    [(name("a"), WrittenOnHost { in_servos: [(ServoId(2), set_aside().kept)].into(), set_aside: vec![set_aside()] })]
+        .into()
+}
+
+fn rows_of_adoption(text: &mut Samples, deployment: &Deployment) {
+    let (at, adopted) = (Timestamp(5), [("app-uploads".to_owned(), ["/app/uploads".to_owned()].into())]);
+    row(text, "Deployment.adopted", &Deployment { adopted: adopted.clone().into(), ..deployment.clone() });
+    let mut store = store_settings();
+    store.deploy.iter_mut().for_each(|deploy| deploy.settings.adopted = adopted.clone().into());
+    row(text, "ReleaseSettings.adopted", &store);
+    let check = Some(FileCheck { deployment: Some(DeploymentId(3)), at, has_data: true });
+    let files = AppFiles { last: [(ProcessName::web(), (ServoId(2), name("a")))].into(), check, is_restarting: true };
+    let mount = VolumeSettings { path: "/uploads".into(), size: None };
+    let adopted = Some(AdoptedVolume { mount, paths: ["/uploads".into()].into() });
+    let volume = Volume { created_at: at, generation: 7, has_files: true, postgres: None, adopted };
+    let volumes = VolumesRow { app: name("web"), host: name("a"), volumes: [("uploads".into(), volume)].into() };
+    row(text, "Volume.adopted", &volumes);
+    row(text, "App.files", &App { files, ..App::new(name("web"), at) });
+    let mut copies = copies(at);
+    copies.leftovers[0].written = Some(set_aside());
+    let adoption =
+        Adoption { app: name("web"), to: Some(name("a")), takes_undecided: true, prefer: Some("s1-a".into()) };
+    copies.ended[0].action = VolumeAction::Adopt(adoption);
+    row(text, "CopiesRow.written", &CopiesRow { app: name("web"), copies });
+    for step in [TaskStep::Found(written()), TaskStep::AddVolumes, TaskStep::Adopted(written())] {
+        row(text, "AdvanceVolumeTask.adoption", &AdvanceVolumeTask { app: name("web"), attempt: 7, step });
+    }
 }
 
 fn rows_with_locks_and_holds(text: &mut Samples) {
@@ -1029,6 +1075,7 @@ fn copies(at: Timestamp) -> Copies {
             has_writes_after: None,
             replaced_by_copy_of: None,
             saved_as: None,
+            written: None,
         }],
         task: Some(VolumeTask {
             only: [].into(),
@@ -1061,6 +1108,7 @@ fn replicated_copies(at: Timestamp) -> Copies {
         has_writes_after: Some(at),
         replaced_by_copy_of: None,
         saved_as: None,
+        written: None,
     };
     let actions = [
         VolumeAction::UseReplica { how: Takeover::Automatic, synced_at: Some(at) },
@@ -1582,6 +1630,7 @@ fn golden_bytes_of_every_row() {
         writable: None,
         superseded_by: None,
         replaces_unhealthy: false,
+        adopted: [].into(),
         base_images: BaseImages::Current,
     };
     row(&mut text, "Deployment", &deployment);
@@ -1592,6 +1641,7 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "Deployment.replaces_unhealthy", &Deployment { replaces_unhealthy: true, ..deployment.clone() });
     let writable = Some([name("db")].into());
     row(&mut text, "Deployment.writable", &Deployment { writable, ..deployment.clone() });
+    rows_of_adoption(&mut text, &deployment);
     row(&mut text, "Deployment.restore_point", &Deployment { restore_point: Some(Timestamp(5)), ..deployment.clone() });
     let phase = Phase::Releasing { servo: Some(ServoId(3)) };
     row(&mut text, "Deployment", &Deployment { phase, ..deployment.clone() });
@@ -1658,7 +1708,9 @@ fn golden_bytes_of_every_row() {
         events: [PoolEvent { at, text: "why".into() }].into(),
     };
     row(&mut text, "PoolRow", &pool);
-    let volumes = [("data".into(), Volume { created_at: at, generation: 7, has_files: false, postgres: None })].into();
+    let volumes =
+        [("data".into(), Volume { created_at: at, generation: 7, has_files: false, postgres: None, adopted: None })]
+            .into();
     row(&mut text, "VolumesRow", &VolumesRow { app: name("web"), host: name("a"), volumes });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("web"), copies: copies(at) });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("db"), copies: archived_copies(at) });

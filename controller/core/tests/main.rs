@@ -1,6 +1,7 @@
 //! Tests of the pure core: commands, planner and stored bytes.
 
 mod accounts;
+mod adoption;
 mod archive;
 mod backups;
 mod base_images;

@@ -94,6 +94,8 @@ pub enum ProblemKind {
     VolumeFull,
     VolumeHostLost,
     VolumeBlocksDrain,
+    AdoptionFailed,
+    FilesUndecided,
     SnapshotFailed,
     SnapshotDamaged,
     SnapshotMissing,

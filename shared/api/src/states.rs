@@ -71,7 +71,6 @@ open_enums! {
         LocalUrl = "local_url",
         AssetsFail = "assets_fail",
         NoVolume = "no_volume",
-        FilesLost = "files_lost",
         OtherVersions = "other_versions",
         LowMemory = "low_memory",
     }

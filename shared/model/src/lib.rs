@@ -81,7 +81,8 @@ pub use data::snapshot::{
 pub use data::task_error::TaskError;
 pub use data::transfer::{DumpFormat, TransferCommand};
 pub use data::trash::{Deleted, DeletedVolume, Deletion};
-pub use data::volume::{Volume, VolumeSettings, VolumesRow};
+pub use data::volume::{AdoptedVolume, Volume, VolumeSettings, VolumesRow};
+pub use data::written::{Adoption, AppFiles, Fate, FileCheck, Move, SetAside, Written, WrittenOnHost, list_paths};
 pub use machines::assignment::{Assignment, BuildSpec, ServoSpec, VolumeMount};
 pub use machines::balancer::Balancer;
 pub use machines::controller::Controller;

@@ -313,6 +313,9 @@ fn level_5(text: &mut String) {
         7,
     );
     message(text, "AgentDirective::Assignment with a previous bundle", &AgentDirective::Assignment(planned));
+    let adopting = ServoSpec { files_are_adopted: true, disposable: vec!["/app/thumbs".into()], ..self::servo() };
+    let adopting = assignment(adopting, build_spec(), 8);
+    message(text, "AgentDirective::Assignment with adoption", &AgentDirective::Assignment(adopting));
     replicated_services(text);
 }
 
@@ -614,6 +617,17 @@ fn copies_of_volumes(text: &mut String) {
         Transfer::VolumeSerial { folders: folders(), known: 4, raise_to: 9 },
         Transfer::PlaceSerial { writer: 5, raise_to: 9 },
         Transfer::ListCopies { app: "web".parse().unwrap() },
+        Transfer::FindWritten { app: pontoon_model::AppId(3), disposable: vec!["/app/thumbs".into()], copies: true },
+        Transfer::MergeWritten {
+            moves: vec![pontoon_model::Move {
+                copy: "_set-aside/s1-a".into(),
+                path: "/app/a.db".into(),
+                folder: "web/loose-files.7".into(),
+                root: "/".into(),
+                wins: true,
+            }],
+            replaced: Box::default(),
+        },
     ]);
     let leases = [Purpose::GrantLeases { app: app() }, Purpose::AskLease { from: name("b"), folders: folders() }];
     let dump =

@@ -98,8 +98,8 @@ pub struct DumpOrder {
     pub folder: String,
 }
 
-/// Folders are relative to the agent's `volumes/`, and maps have the folder for each volume. Streams are compressed with zstd. The agent
-/// never writes into a volume that an app has used.
+/// Folders are relative to the agent's `volumes/`, and maps have the folder for each volume. Streams are compressed with zstd. Only
+/// `MergeWritten` writes into a volume that an app has used.
 #[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -187,6 +187,18 @@ pub enum Transfer {
     /// Sends the paths of the snapshots and WAL of an app, and of the files of its repositories, one in each line.
     ListCopies {
         app: AppName,
+    },
+    /// Answers with a [`pontoon_model::WrittenOnHost`] as JSON. With `copies`, it first copies the data of the servos
+    /// while they run, and fails if there is no room. Needs an agent of feature level 8, like the following.
+    FindWritten {
+        app: pontoon_model::AppId,
+        disposable: Vec<String>,
+        copies: bool,
+    },
+    /// Moves files into volumes. The versions that they displace become the copy `replaced`.
+    MergeWritten {
+        moves: Vec<pontoon_model::Move>,
+        replaced: Box<pontoon_model::SetAside>,
     },
 }
 

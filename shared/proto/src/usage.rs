@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use pontoon_model::{
-    AppName, ControllerId, CpuMillis, DeploymentId, HostName, MemberId, MemoryBytes, Pressure, ServoId, Timestamp, wire,
+    AppName, ControllerId, CpuMillis, DeploymentId, HostName, MemberId, MemoryBytes, Pressure, ServoId, SetAside,
+    Timestamp, wire,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::observed::{Observed, SetAside};
+use crate::observed::Observed;
 
 /// How often an agent reports.
 pub const USAGE_EVERY: std::time::Duration = std::time::Duration::from_secs(10);

@@ -92,6 +92,28 @@ fn commands_of_1_0() -> Result<()> {
     })
 }
 
+#[test]
+fn commands_of_1_1() -> Result<()> {
+    let stored =
+        Stored { commit: "a4ae9b20", level: 7, folder: "/tmp/pontoon-a4ae9b20", port: 14_000, runtime: "docker" };
+    on(&stored, |cluster| {
+        apps_and_data(cluster)?;
+        projects(cluster)?;
+        databases(cluster)?;
+        cluster.all(&[
+            "settings set health=/ --app notes",
+            "project plan team.toml",
+            "finding list --app forgetful",
+        ])?;
+        cluster.until_prints("db connect aged -- -Atc 'SELECT count(*) FROM t'", "18")?;
+        cluster.until_prints("db connect queue -- get colour", "plum")?;
+        cluster.waits("volume adopt --app forgetful")?;
+        // It was set aside more than 48 hours ago.
+        cluster.finalize()?;
+        cluster.until_prints("exec --app forgetful 'ls uploads'", "notes")
+    })
+}
+
 /// Since 0.1.
 fn apps(cluster: &Upgraded, app: &str, source: &str) -> Result<()> {
     let of_app =

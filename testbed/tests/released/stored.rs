@@ -131,6 +131,11 @@ impl Upgraded {
         Ok(())
     }
 
+    pub fn finalize(&mut self) -> Result<()> {
+        self.level = pontoon_model::NEWEST_LEVEL;
+        self.all(&["upgrade --finalize"])
+    }
+
     /// For a feature that is newer than the data.
     pub fn waits(&self, line: &str) -> Result<()> {
         let said = self.checked(line)?.failed(1)?;

@@ -14,6 +14,7 @@ pub(super) struct Observing {
     status: watch::Sender<ServoStatus>,
     attempt: u64,
     keeps_files_for: Option<AppId>,
+    disposable: Vec<String>,
 }
 
 impl Reconciler {
@@ -25,7 +26,12 @@ impl Reconciler {
         for spec in assigned.filter(|spec| !spec.one_off) {
             let Some(track) = self.tracks.get_mut(&spec.id).filter(|one| one.phase == Phase::Running) else { continue };
             let (attempt, keeps_files_for, now) = (track.attempt, spec.keeps_files_for, &track.report.status);
+            if now.is_up() {
+                // Before the controllers learn it, and send requests.
+                self.tasks.runtime.note_up(spec.id);
+            }
             if let Some(observing) = &track.observing
+                && observing.disposable == spec.disposable
                 && (observing.attempt, observing.keeps_files_for) == (attempt, keeps_files_for)
             {
                 observing.status.send_if_modified(|status| std::mem::replace(status, now.clone()) != *now);
@@ -34,7 +40,8 @@ impl Reconciler {
             let (sender, status) = watch::channel(now.clone());
             let (runtime, all) = (Arc::clone(&self.tasks.runtime), self.outputs.observed.clone());
             pontoon_kit::spawn(Observer { runtime, spec: spec.clone(), address: track.address, status, all }.run());
-            track.observing = Some(Observing { status: sender, attempt, keeps_files_for });
+            track.observing =
+                Some(Observing { status: sender, attempt, keeps_files_for, disposable: spec.disposable.clone() });
         }
     }
 }

@@ -38,6 +38,18 @@ impl Pipe {
         Self { waiter, tunnel, unread: Some(Bytes::new()) }
     }
 
+    /// Waits for work that may take longer than a transfer may stall, and sends empty data until it is done.
+    pub(super) fn meanwhile<T>(&mut self, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            let step = async { tokio::time::timeout(STALL_TIMEOUT / 30, &mut work).await.ok().transpose() };
+            match self.waiter.wait(step)? {
+                Some(done) => return Ok(done),
+                None => self.send(TunnelPart::Data(Bytes::new()))?,
+            }
+        }
+    }
+
     pub(super) fn send(&self, part: TunnelPart) -> io::Result<()> {
         self.waiter.wait(self.tunnel.sender.send(part))
     }

@@ -8,7 +8,6 @@ use std::time::Instant;
 
 use pontoon_model::{CollectMap, Location, MemoryBytes};
 use pontoon_proto::USAGE_EVERY;
-use pontoon_proto::observed::SetAside;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -48,6 +47,6 @@ fn of_all(root: &Path) -> Sizes {
     // There are thousands of these, and the sizes are reported.
     let is_chunk = |folder: &PathBuf| folder.file_prefix().is_some_and(|prefix| prefix == Location::WAL);
     let is_wanted = |folder: &PathBuf| !is_chunk(folder) && folder.extension().is_none_or(|ending| ending != STATE);
-    let of_apps = children(root.to_owned()).filter(|folder| !folder.ends_with(SetAside::PARENT));
+    let of_apps = children(root.to_owned()).filter(|folder| !folder.ends_with(pontoon_model::SetAside::PARENT));
     of_apps.flat_map(children).filter(is_wanted).filter_map(size).collect_map()
 }

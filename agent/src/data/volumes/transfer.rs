@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use pontoon_model::{AppName, CollectMap, HostName, Location, ServoId, wire};
+use pontoon_model::{AppName, CollectMap, HostName, Location, ServoId, SetAside, wire};
 use pontoon_proto::blobs::PART_BYTES;
 use pontoon_proto::volumes::{CopyState, Folders, Reading, Update};
 use pontoon_proto::{Transfer, Tunnel, TunnelPart};
@@ -105,7 +105,12 @@ impl Volumes {
             }
             Transfer::Store { folder, decompress: true } => self.store(&folder, zstd::Decoder::new(pipe)?)?,
             Transfer::Store { folder, decompress: false } => self.store(&folder, pipe)?,
-            Transfer::Delete { folder } => folder::delete(&self.path(&folder)?)?,
+            Transfer::Delete { folder } => {
+                if Path::new(&folder).starts_with(SetAside::PARENT) {
+                    self.waiter().wait(self.runtime.discard_written(&folder))?;
+                }
+                folder::delete(&self.path(&folder)?)?;
+            }
             Transfer::UseRepository { password, job } => restic::work(self, &password, job, pipe)?,
             Transfer::StoreRepository { folder } => restic::serve(&self.path(&folder)?, &self.root, pipe)?,
             Transfer::SendUpdate(update) => self.send_update(&update, &mut out)?,
@@ -130,6 +135,15 @@ impl Volumes {
                 out.write_all(&wire::encode(&found).map_err(io::Error::other)?)?;
             }
             Transfer::ListCopies { app } => listing::write_copies(&self.root, &app, &mut out)?,
+            Transfer::FindWritten { app, disposable, copies } => {
+                let found = pipe.meanwhile(self.runtime.find_written(app, &disposable, copies))?;
+                serde_json::to_writer(&mut out, &found)?;
+            }
+            Transfer::MergeWritten { moves, replaced } => {
+                let mut folders = moves.iter().flat_map(|one| [&one.copy, &one.folder]).chain([&replaced.folder]);
+                folders.try_for_each(|folder| self.path(folder).map(drop))?;
+                self.runtime.shelf().ok_or_else(|| io::Error::other("it needs Docker"))?.merge(&moves, &replaced)?;
+            }
         }
         out.flush()
     }
@@ -179,7 +193,7 @@ impl Volumes {
         }
         match reading {
             Reading::Instant => self.read_instant(app, roots, work, None, sink),
-            Reading::Rough | Reading::Stopped => sink(Capture { roots, scratch: &work.scratch }.rough()?),
+            Reading::Rough | Reading::Stopped => sink(self.capture(roots, work)?.rough()?),
         }
     }
 
@@ -192,7 +206,12 @@ impl Volumes {
         since: Option<i64>,
         sink: impl FnMut(View) -> io::Result<()>,
     ) -> io::Result<()> {
-        Capture { roots, scratch: &work.scratch }.instant(since, &|work| self.while_paused(app, work), sink)
+        self.capture(roots, work)?.instant(since, &|work| self.while_paused(app, work), sink)
+    }
+
+    fn capture<'a>(&self, roots: &'a Roots, work: &'a WorkFolder) -> io::Result<Capture<'a>> {
+        self.waiter().wait(self.runtime.complete_volumes(&Vec::from_iter(roots.values().cloned())))?;
+        Ok(Capture { roots, scratch: &work.scratch })
     }
 
     fn running(&self, app: &AppName) -> io::Result<BTreeSet<ServoId>> {

@@ -14,13 +14,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_kit::{clock, next_tick};
-use pontoon_model::{ServoId, ServoSpec, ServoStatus, Timestamp};
+use pontoon_model::{ServoId, ServoSpec, ServoStatus, Timestamp, Written};
 use pontoon_proto::USAGE_EVERY;
-use pontoon_proto::observed::{Observed, SetAside, Symptom, Written};
+use pontoon_proto::observed::{OTHER_VERSIONS, Observed, Symptom};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::host::folder::Folder;
+use crate::runtime::set_aside::listed;
+use crate::runtime::written::Extent;
 use crate::runtime::{Insides, Runtime};
 use connections::Connections;
 use output::Output;
@@ -101,20 +103,17 @@ impl Observer {
         self.publish(last, Observed { written, ..Observed::default() });
         let mut connections = Connections::watch(&self.spec, &insides).await;
         self.observe_start(last, &insides, &mut connections).await;
+        insides.writable.has_started(now());
         let (mut output, mut visit) = (Output::new(now()), None);
         let source = insides.process.as_ref().and_then(|process| Folder::open(process.join("cwd")).ok());
         let migrate_command = source.and_then(|source| pontoon_source::migrations::command(&|path| source.has(path)));
         loop {
             let has_failed = visit.as_ref().is_some_and(Visit::has_failed);
             let visit = self.visit_if_due(&mut visit, &insides, &last.written).await;
-            insides.writable.has_started(now());
             if has_failed && !visit.has_failed() {
                 output.forget(now());
             }
             output.read(&*self.runtime, self.spec.id, insides.log.as_deref()).await;
-            if let Err(error) = self.runtime.fill_volumes(&self.spec).await {
-                tracing::warn!(%error, "files stay set aside for now");
-            }
             let (written, mut symptoms) = self.files(&insides).await;
             symptoms.extend(visit.symptoms.iter().cloned().chain(output.symptoms(visit.has_failed(), now())));
             symptoms.extend(connections.refused());
@@ -225,11 +224,11 @@ impl Observer {
         let (insides, volumes) = (Arc::clone(insides), Vec::from_iter(self.spec.volumes.keys().cloned()));
         let search = move || {
             let root = insides.process.as_ref().and_then(|process| Folder::open(process.join("root")).ok());
-            let mut written = insides.writable.search(root.as_ref(), MOST_ENTRIES).places;
+            let mut written =
+                listed(insides.writable.search(root.as_ref(), Extent::Entries(MOST_ENTRIES)).unwrap_or_default());
             written.truncate(MOST_NAMED);
-            let has_versions = |volume: &String| {
-                root.as_ref().is_some_and(|root| root.has(Path::new(volume).join(SetAside::OTHER_VERSIONS)))
-            };
+            let has_versions =
+                |volume: &String| root.as_ref().is_some_and(|root| root.has(Path::new(volume).join(OTHER_VERSIONS)));
             (
                 written,
                 volumes.into_iter().filter(has_versions).map(|volume| Symptom::OtherVersions { volume }).collect(),

@@ -21,14 +21,15 @@ use bollard::errors::Error as EngineError;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
 use pontoon_model::{
-    Digest, HostName, ImageFacts, MEMORY_CGROUP_OFF, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp,
+    Digest, HostName, ImageFacts, MEMORY_CGROUP_OFF, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp, Written,
 };
 use pontoon_proto::LogLine;
 use tokio::sync::{mpsc, watch};
 
 use super::set_aside::Shelf;
 use super::{
-    BuildJob, DiskSpace, Endpoint, Entered, Entry, Found, Insides, Launch, Runtime, RuntimeError, RuntimeEvent, Used,
+    BuildJob, DiskSpace, Endpoint, Entered, Entry, Found, FoundState, Insides, Launch, Runtime, RuntimeError,
+    RuntimeEvent, Used,
 };
 use builds::{bundle, export};
 use containers::limits::SupportedLimits;
@@ -175,7 +176,17 @@ impl Runtime for DockerRuntime {
     }
 
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
-        Box::pin(self.list_servos())
+        Box::pin(async move {
+            let all = self.list_servos().await?;
+            for ended in all.iter().filter(|found| matches!(found.state, FoundState::Ended { .. })) {
+                // Any other one may be started again.
+                let is_one_off = self.containers.has_no_copy(ended.servo);
+                if is_one_off {
+                    self.write_back_finally(ended.servo).await;
+                }
+            }
+            Ok(all)
+        })
     }
 
     fn lacks_base_image<'a>(&'a self, spec: &'a ServoSpec) -> BoxFuture<'a, bool> {
@@ -209,7 +220,15 @@ impl Runtime for DockerRuntime {
     }
 
     fn start(&self, launch: Launch) -> BoxFuture<'_, Result<Found, RuntimeError>> {
-        Box::pin(self.start_servo(launch))
+        Box::pin(async move {
+            let with_links = launch.spec.volumes.contains_key(Written::LOOSE_FILES).then(|| launch.spec.clone());
+            let found = self.start_servo(launch).await?;
+            if let Some(spec) = with_links {
+                // Containerd's store names its layer only while it runs, and a one-off may end at once.
+                let _ = self.insides_of(&spec).await;
+            }
+            Ok(found)
+        })
     }
 
     fn restart(&self, launch: Launch) -> BoxFuture<'_, Result<Found, RuntimeError>> {
@@ -307,8 +326,29 @@ impl Runtime for DockerRuntime {
         Box::pin(self.insides_of(spec))
     }
 
-    fn fill_volumes<'a>(&'a self, spec: &'a ServoSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(self.move_files_into_volumes(spec))
+    fn note_up(&self, servo: ServoId) {
+        self.containers.never_up().remove(&servo);
+    }
+
+    fn complete_volumes<'a>(&'a self, volumes: &'a [std::path::PathBuf]) -> BoxFuture<'a, std::io::Result<()>> {
+        Box::pin(self.write_back_to(volumes))
+    }
+
+    fn find_written<'a>(
+        &'a self,
+        app: pontoon_model::AppId,
+        disposable: &'a [String],
+        copies: bool,
+    ) -> BoxFuture<'a, std::io::Result<pontoon_model::WrittenOnHost>> {
+        Box::pin(self.written_by_app(app, disposable, copies))
+    }
+
+    fn copy_written(&self, servo: ServoId) -> BoxFuture<'_, std::io::Result<()>> {
+        Box::pin(async move { self.written_by(servo, None, true).await.map(drop) })
+    }
+
+    fn discard_written<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, std::io::Result<()>> {
+        Box::pin(async move { self.give_up_copy(folder).await.map_err(std::io::Error::other) })
     }
 
     fn shelf(&self) -> Option<Arc<Shelf>> {
@@ -338,6 +378,7 @@ impl Runtime for DockerRuntime {
     fn collect_garbage(&self, keep: Vec<Digest>, space: DiskSpace) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(async move {
             let is_low = space != DiskSpace::Ample;
+            self.retry_copies(None).await?;
             image::collect_garbage(&self.engine, keep, is_low).await?;
             self.remove_outdated_bundle_images().await?;
             self.collect_mounts().await?;

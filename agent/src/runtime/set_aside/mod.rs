@@ -1,58 +1,66 @@
-//! Keeps the data of removed containers for 48 hours, until a volume takes it (decision 0066).
+//! Copies the data of a container before it is removed, and moves such copies into volumes (decision 0072).
 
 mod merge;
+mod mirror;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use std::{fs, io};
 
 use pontoon_kit::file;
-use pontoon_model::{AppId, MemoryBytes, Timestamp};
-use pontoon_proto::observed::{SetAside, Written};
+use pontoon_model::{AppId, SetAside, Written};
 
-use super::written::{Found, JOURNALS, Writable};
-use crate::host::disk;
-use crate::host::folder::{Folder, Listed};
-use crate::host::new_folder::{NewFolder, remove};
+use super::written::{Extent, Writable};
+use crate::host::folder::Folder;
+use crate::host::new_folder::{remove, temporary};
+pub(super) use merge::{LACKS_IMAGE, add_missing};
+use mirror::Mirror;
 
 const RECORD: &str = "record.json";
 /// Has the files at their paths in the servo.
 const FILES: &str = "files";
-/// Bounds the memory of a search.
-const MOST_ENTRIES: usize = 3 * SetAside::MOST_FILES as usize;
 /// Of one servo. They are part of every report.
 const MOST_PLACES: usize = 200;
+/// A copy that was begun ahead of a servo's end only saves time.
+const UNFINISHED_KEPT: Duration = Duration::from_hours(24);
 
 #[derive(Debug)]
 pub struct Shelf {
     volumes: PathBuf,
-    /// The volumes that this agent has made and no app has run on yet.
-    new_volumes: Mutex<BTreeSet<PathBuf>>,
-    /// Losses whose record could not be written.
-    unrecorded: Mutex<Vec<SetAside>>,
-    changing: Mutex<()>,
+    /// The copies that could not be made, by their folders. The disk may be too full for their records.
+    failed: Mutex<BTreeMap<String, SetAside>>,
+    merging: Mutex<()>,
 }
 
-/// What an app may still set aside.
-struct Room {
-    bytes: u64,
-    files: u64,
+/// The copy of one container.
+#[derive(Debug)]
+pub(super) struct Copy {
+    /// Without what it has kept.
+    record: SetAside,
+    /// When the last whole pass began, in Unix milliseconds, and its places.
+    last_pass: Option<(u64, Vec<PathBuf>)>,
+    is_finished: bool,
+}
+
+impl Copy {
+    pub(super) fn new(record: SetAside) -> Self {
+        Self { record, last_pass: None, is_finished: false }
+    }
 }
 
 impl Shelf {
     pub(crate) fn new(volumes: PathBuf) -> Self {
-        Self { volumes, new_volumes: Mutex::default(), unrecorded: Mutex::default(), changing: Mutex::default() }
+        Self { volumes, failed: Mutex::default(), merging: Mutex::default() }
     }
 
-    pub(super) fn new_volumes(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
-        self.new_volumes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn unrecorded(&self) -> MutexGuard<'_, Vec<SetAside>> {
-        self.unrecorded.lock().unwrap_or_else(PoisonError::into_inner)
+    fn failed(&self) -> MutexGuard<'_, BTreeMap<String, SetAside>> {
+        self.failed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn folders(&self) -> impl Iterator<Item = PathBuf> {
@@ -61,121 +69,147 @@ impl Shelf {
 
     /// Newest first.
     pub(crate) fn list(&self) -> Vec<SetAside> {
-        let mut all = Vec::from_iter(self.folders().filter_map(|folder| read_record(&folder)));
-        all.extend(self.unrecorded().iter().cloned());
+        // In this order, so that a copy which succeeds meanwhile is not missed.
+        let mut all = self.failed().clone();
+        let stored = self.folders().filter_map(|folder| read_record(&folder)).filter(|one| !one.kept.is_empty());
+        all.extend(stored.map(|record| (record.folder.clone(), record)));
+        let mut all = Vec::from_iter(all.into_values());
         all.sort_by_key(|record| std::cmp::Reverse(record.at));
         all
     }
 
-    /// Also removes what a crash has left unfinished.
-    pub(crate) fn remove_expired(&self, now: Timestamp) -> io::Result<()> {
-        let _alone = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        self.unrecorded().retain(|record| now.since(record.at) <= SetAside::KEPT_FOR);
+    pub(crate) fn of_app(&self, app: AppId) -> Vec<SetAside> {
+        self.list().into_iter().filter(|record| record.app == app).collect()
+    }
+
+    /// Forgets a copy that could not be made.
+    pub(super) fn give_up(&self, folder: &str) {
+        self.failed().remove(folder);
+    }
+
+    /// Removes what has no files, and what was begun for a servo that then went on.
+    pub(crate) fn collect_garbage(&self) -> io::Result<()> {
+        let _alone = self.merging.lock().unwrap_or_else(PoisonError::into_inner);
         for folder in self.folders() {
-            let age = match read_record(&folder) {
-                Some(record) => now.since(record.at),
-                None => folder.metadata()?.modified()?.elapsed().unwrap_or_default(),
-            };
-            if age > SetAside::KEPT_FOR {
+            let is_old = folder.metadata()?.modified()?.elapsed().is_ok_and(|age| age > UNFINISHED_KEPT);
+            let is_unfinished = folder == temporary(&folder.with_extension(""));
+            if is_old && (is_unfinished || read_record(&folder).is_some_and(|record| record.kept.is_empty())) {
                 remove(&folder)?;
             }
         }
         Ok(())
     }
 
-    /// Copies the data of a stopped container, as far as there is room. Older files never give way to it.
-    pub(super) fn keep(&self, record: SetAside, writable: &Writable) -> io::Result<()> {
-        let Found { places, is_incomplete } = writable.search(None, MOST_ENTRIES);
-        if places.is_empty() && !is_incomplete {
-            return Ok(());
+    /// Copies the data of a running container, so that little is left to do once it has stopped.
+    pub(super) fn begin(
+        &self,
+        copy: &mut Copy,
+        writable: &Writable,
+        root: Option<&Folder>,
+    ) -> io::Result<Vec<Written>> {
+        let places = writable.search(root, Extent::AllPlaces)?;
+        if copy.is_finished || places.is_empty() {
+            return Ok(Vec::new());
         }
-        let record = SetAside { is_incomplete, ..record };
-        let _alone = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.volumes.join(&record.folder).exists() {
-            return Ok(());
-        }
-        let stored = self.store(record.clone(), &places, writable);
-        if stored.is_err() {
-            self.unrecorded().push(SetAside { lost: places.iter().map(|place| place.files).sum(), ..record });
-        }
-        stored
+        self.pass(copy, writable, places, false)
     }
 
-    fn store(&self, mut record: SetAside, places: &[Written], writable: &Writable) -> io::Result<()> {
-        let new = NewFolder::create(&self.volumes.join(&record.folder))?;
-        fs::create_dir(new.path().join(FILES))?;
-        let (copies, mut room) = (Folder::open(new.path().join(FILES))?, self.room_of(record.app));
-        for place in places {
-            let layer = writable.layer_of(place.path.as_ref());
-            let found = layer.as_ref().map(|(layer, within)| files_of(place, layer, within)).unwrap_or_default();
-            record.lost += place.files.saturating_sub(found.len() as u64);
-            let mut kept = Written { files: 0, size: MemoryBytes(0), ..place.clone() };
-            for unit in merge::units(found).into_values() {
-                let (files, bytes) = (unit.len() as u64, size_of(&unit));
-                let is_allowed = files <= room.files && bytes <= room.bytes && record.kept.len() < MOST_PLACES;
-                if !is_allowed || disk::check_room(new.path(), bytes).is_err() {
-                    record.lost += files;
-                    continue;
-                }
-                if let Err(error) = copy(&unit, writable, &copies) {
-                    tracing::warn!(%error, path = ?unit[0].path, "cannot set a file aside");
-                    // A part of a database is worse than none.
-                    unit.iter().try_for_each(|file| merge::remove_file(&copies, &file.path))?;
-                    record.lost += files;
-                    continue;
-                }
-                (room.files, room.bytes) = (room.files - files, room.bytes - bytes);
-                (kept.files, kept.size.0) = (kept.files + files, kept.size.0 + bytes);
+    /// Completes the copy of a stopped container. After an error the container must stay, since only it has the data.
+    pub(super) fn finish(&self, copy: &mut Copy, writable: &Writable) -> io::Result<()> {
+        let mut record =
+            SetAside { at: pontoon_model::Timestamp(pontoon_kit::clock::unix_millis()), ..copy.record.clone() };
+        let finished = writable.search(None, Extent::AllPlaces).and_then(|places| {
+            record.kept = listed(places.clone());
+            match places.is_empty() {
+                true => remove(&temporary(&self.volumes.join(&record.folder))),
+                false => self.pass(copy, writable, places, true).and_then(|kept| self.commit(&record, kept)),
             }
-            if let Some((layer, within)) = layer
-                && let (Ok(original), Ok(copy)) = (layer.below(within), copies.below(&place.path))
-            {
-                copy.copy_folders_from(&original, MOST_ENTRIES);
-            }
-            record.kept.extend((kept.files > 0).then_some(kept));
+        });
+        copy.is_finished = finished.is_ok();
+        let Err(error) = finished else {
+            self.give_up(&record.folder);
+            return Ok(());
+        };
+        if record.kept.is_empty() {
+            record.kept.push(Written { path: Written::ELSEWHERE.into(), is_loose: true, ..Written::default() });
         }
-        copies.sync_disk()?;
-        write_record(new.path(), &record)?;
-        new.commit()
+        self.failed().insert(record.folder.clone(), SetAside { error: Some(error.to_string()), ..record });
+        Err(error)
     }
 
-    fn room_of(&self, app: AppId) -> Room {
-        let kept = self.list().into_iter().filter(|record| record.app == app).flat_map(|record| record.kept);
-        kept.fold(Room { bytes: SetAside::MOST_BYTES.0, files: SetAside::MOST_FILES }, |room, place| Room {
-            bytes: room.bytes.saturating_sub(place.size.0),
-            files: room.files.saturating_sub(place.files),
-        })
+    /// A pass that fails leaves nothing behind, as the cause is mostly a full disk.
+    fn pass(
+        &self,
+        copy: &mut Copy,
+        writable: &Writable,
+        places: BTreeMap<PathBuf, Written>,
+        is_last: bool,
+    ) -> io::Result<Vec<Written>> {
+        let folder = temporary(&self.volumes.join(&copy.record.folder));
+        let passed = pass_into(&folder, copy, writable, places, is_last);
+        if passed.is_err() {
+            remove(&folder)?;
+        }
+        passed
+    }
+
+    fn commit(&self, record: &SetAside, kept: Vec<Written>) -> io::Result<()> {
+        let new = temporary(&self.volumes.join(&record.folder));
+        // After a crash the container may have been copied before, and run again since.
+        let names = (1..).map(|number| if number == 1 { String::new() } else { format!("-{number}") });
+        let mut folders = names.map(|ending| format!("{}{ending}", record.folder));
+        let folder = folders.find(|folder| !self.volumes.join(folder).exists()).unwrap_or_default();
+        write_record(&new, &SetAside { folder: folder.clone(), kept, ..record.clone() })?;
+        fs::rename(new, self.volumes.join(folder))?;
+        [self.volumes.join(SetAside::PARENT), self.volumes.clone()]
+            .iter()
+            .try_for_each(|above| file::sync_folder(above))
     }
 }
 
-fn copy(files: &[Listed], writable: &Writable, copies: &Folder) -> io::Result<()> {
-    files.iter().try_for_each(|Listed { path, .. }| {
-        let (layer, within) = writable.layer_of(path).ok_or(io::ErrorKind::NotFound)?;
-        copies.copy_from(&layer, within, path)
-    })
-}
-
-/// With their paths in the servo. The place is at `within` in `folder`.
-fn files_of(place: &Written, folder: &Folder, within: &Path) -> Vec<Listed> {
-    if !place.is_loose {
-        let files = folder.below(within).map(|found| found.files(place.path.as_ref(), MOST_ENTRIES, &|_| true));
-        return files.unwrap_or_default();
+fn pass_into(
+    folder: &Path,
+    copy: &mut Copy,
+    writable: &Writable,
+    mut places: BTreeMap<PathBuf, Written>,
+    is_last: bool,
+) -> io::Result<Vec<Written>> {
+    let (began, last_pass) = (pontoon_kit::clock::unix_millis(), copy.last_pass.take());
+    if last_pass.is_none() {
+        remove(folder)?;
     }
-    let listed = |ending: &str| {
-        let metadata = folder.file(&appended(within, ending)).ok()?.metadata().ok()?;
-        Some(Listed { path: appended(place.path.as_ref(), ending), metadata })
-    };
-    [""].into_iter().chain(JOURNALS).filter_map(listed).collect()
+    // Other users of the host cannot pass through these.
+    DirBuilder::new().recursive(true).mode(0o700).create(folder.join(FILES))?;
+    let (since, former) = last_pass.unwrap_or_default();
+    let mut mirror = Mirror::new(writable, Folder::open(folder.join(FILES))?, since, is_last);
+    for gone in former.iter().filter(|path| !path.ancestors().any(|above| places.contains_key(above))) {
+        mirror.forget(gone)?;
+    }
+    if !is_last {
+        // From now on, a write through a memory map changes the file's time again.
+        writable.sync()?;
+    }
+    places.iter_mut().try_for_each(|(path, place)| mirror.copy_place(path, place))?;
+    mirror.sync()?;
+    copy.last_pass = Some((began, places.keys().cloned().collect()));
+    Ok(listed(places))
 }
 
-fn appended(path: &Path, ending: &str) -> PathBuf {
-    let mut path = path.to_owned();
-    path.as_mut_os_string().push(ending);
-    path
-}
-
-fn size_of(files: &[Listed]) -> u64 {
-    files.iter().fold(0, |sum, file| sum.saturating_add(file.metadata.len()))
+/// As they are reported. The last one stands for those that are too many, or whose names are not text.
+pub(crate) fn listed(places: BTreeMap<PathBuf, Written>) -> Vec<Written> {
+    let mut places = Vec::from_iter(places);
+    places.sort_by_key(|(path, place)| (path.to_str().is_none(), place.database.is_none(), !place.has_uploads));
+    let named = places.iter().take(MOST_PLACES).take_while(|(path, _)| path.to_str().is_some()).count();
+    let mut places = Vec::from_iter(places.into_iter().map(|(_, place)| place));
+    let others = places.split_off(named);
+    places.extend((!others.is_empty()).then(|| Written {
+        path: Written::ELSEWHERE.into(),
+        is_loose: true,
+        files: others.iter().map(|place| place.files).sum(),
+        size: others.iter().map(|place| place.size).sum(),
+        ..Written::default()
+    }));
+    places
 }
 
 /// `None` while the folder has its temporary name.

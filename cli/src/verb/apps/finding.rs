@@ -13,7 +13,7 @@ use crate::{findings, output};
 pub enum Verb {
     /// List an app's findings, each with its evidence and its fix
     List(AppArg),
-    /// Hide a finding, also in later releases
+    /// Hide a finding, also in later releases; for no_volume, the files at its path are then no longer kept
     Dismiss(Which),
     /// Show a dismissed finding again
     Restore(Which),

@@ -1,5 +1,6 @@
 //! `pontoon volume`: folders of apps that outlive their servos.
 
+mod adopt;
 mod files;
 pub(super) mod ranges;
 pub(super) mod replica;
@@ -23,6 +24,14 @@ pub enum Verb {
     List,
     /// Show the volumes of an app, its snapshots, and the files that were set aside
     Show(AppArg),
+    /// Move what an app has written outside its volumes into volumes, at the same paths; the app restarts
+    Adopt {
+        /// Where a file has several versions, use those of this copy, as `pontoon status` names it
+        #[arg(long, value_name = "COPY")]
+        prefer: Option<String>,
+        #[command(flatten)]
+        app: AppArg,
+    },
     /// Copy the volumes of an app to the backup target, or else to another host
     Snapshot(AppArg),
     /// Replace the volumes of an app with a snapshot, on another host if theirs is lost
@@ -72,7 +81,7 @@ pub enum Verb {
     },
     /// Cancel a snapshot, move or restore; the volumes stay as they were
     Cancel(AppArg),
-    /// Remove an unused volume; its files are set aside until `pontoon volume prune`
+    /// Remove an unused or adopted volume; its files are set aside until `pontoon volume prune`
     Remove {
         /// Name of the volume, as in pontoon.toml
         name: String,
@@ -107,6 +116,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             }
         }
         Verb::Show(app) => output::print(format, &client.send(call::show_data(&app_of(&app)?)).await?, show)?,
+        Verb::Adopt { prefer, app } => adopt::run(session, &app_of(&app)?, prefer).await?,
         Verb::Snapshot(app) => task::snapshot(session, &app_of(&app)?).await?,
         Verb::Restore { restore, from: None, app } => task::restore(session, &app_of(&app)?, restore).await?,
         Verb::Restore { restore, from: Some(from), app } => {
@@ -173,8 +183,16 @@ async fn remove(session: &Session, app: &AppName, name: &str, yes: &YesArg) -> a
     let volume =
         session.client.send(call::show_data(app)).await?.volumes.into_iter().find(|volume| volume.name == name);
     let volume = volume.with_context(|| format!("{app} has no volume {name}; see `pontoon volume list`"))?;
-    yes.confirm(app, &format!("removes the volume {name}, so that {app} starts with an empty one"))?;
+    let effect = match &volume.adopted[..] {
+        [] => "starts with an empty one".to_owned(),
+        paths => {
+            let paths = pontoon_model::list_paths(paths);
+            format!("restarts without {}, and no longer keeps what it writes there", output::one_line(&paths))
+        }
+    };
+    yes.confirm(app, &format!("removes the volume {name}, so that {app} {effect}"))?;
     let changed = session.client.send(call::remove_volume(app, name)).await?;
+    adopt::until_running(session, app).await?;
     let done = format!(
         "removed the volume {name}; its files stay on {} until `pontoon volume prune --app {app}`",
         volume.host

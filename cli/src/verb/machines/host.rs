@@ -128,6 +128,7 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs, purpose: Purpose)
             let hosts = client.send(call::list_hosts()).await?;
             let Some(host) = hosts.iter().find(|host| host.name == *name) else { return Ok(()) };
             match host.state {
+                HostState::Drained if purpose == Purpose::Removal => return check_nothing_set_aside(host),
                 HostState::Drained | HostState::Revoked => return Ok(()),
                 HostState::Lost if may_be_given_up => return name_volumes_that_stay(client, name).await,
                 HostState::Lost => {
@@ -155,6 +156,14 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs, purpose: Purpose)
         &format!("{name} is still being drained, and gets no new servos until `pontoon host undrain {name}`"),
     )
     .await
+}
+
+fn check_nothing_set_aside(pontoon_api::Host { name, set_aside, .. }: &pontoon_api::Host) -> anyhow::Result<()> {
+    let Some(app) = set_aside.first() else { return Ok(()) };
+    bail!(
+        "{name} is drained, but only it has files that servos of {app} have written. Keep them with `pontoon volume \
+         adopt --app {app}`, or give them up with `pontoon volume prune --app {app}`. Then run this again"
+    )
 }
 
 async fn name_volumes_that_stay(client: &Client, name: &HostName) -> anyhow::Result<()> {

@@ -62,6 +62,7 @@ mod tests {
             cpu: CpuMillis(2000),
             servos: 2,
             limits_enforced: true,
+            set_aside: Vec::new(),
             open_ports: None,
             architecture: Some("arm64".parse().unwrap()),
             labels: [("disk".into(), "ssd".into())].into_iter().collect(),

@@ -152,6 +152,7 @@ impl State {
             Command::NoteOlderFolders(command) => self.note_older_folders(command),
             Command::KeepOlderVolumes(command) => self.keep_older_volumes(command),
             Command::NoteLosses(command) => self.note_host_losses(command),
+            Command::NoteWrittenFiles(command) => self.note_written_files(command),
             Command::AskTargetCheck(_) => self.ask_target_check(),
             Command::NoteTargetCheck(command) => self.note_target_check(command),
             Command::PutLogDrain(command) => self.put_log_drain(command),
@@ -420,6 +421,7 @@ fn needs_deduplication(command: &Command) -> bool {
             | Command::NoteNewerPlace(_)
             | Command::NoteCopy(_)
             | Command::NoteLosses(_)
+            | Command::NoteWrittenFiles(_)
             | Command::ChangePool(_)
             | Command::ReportMetric(_)
             | Command::ScaleByRules(_)

@@ -85,6 +85,8 @@ impl State {
             }
             Op::StartDeployment { deployment, version } => {
                 self.change_deployment(*deployment, *version, |state, row| {
+                    // The live servos may have written files during the release command.
+                    state.change_files(&row.app, |files| files.check = None);
                     let started_at = state.header.time;
                     state.put_deployment(Deployment { phase: Phase::Starting, started_at, ..row });
                 })

@@ -65,23 +65,22 @@ pub(crate) fn has_volume(settings: &ReleaseSettings) -> bool {
 /// What became of the data folders of `release`, which was built with `wanted`, and of the app's volumes.
 pub fn notes(state: &State, wanted: &ReleaseSettings, release: &Release) -> Vec<String> {
     let added = release.settings.volumes.iter().filter(|(name, _)| !wanted.volumes.contains_key(*name));
+    let added = added.filter(|(name, _)| !release.settings.adopted.contains_key(*name));
     let kept = added.filter(|_| wanted.data_folders.is_some()).map(|(name, VolumeSettings { path, .. })| {
         format!("note: the app keeps files in {path}, so that is the volume {name}; the app stays on one host, and is deployed in place")
     });
-    let lost = without_mount(&release.settings).into_iter().map(|path| {
+    let is_adopted = state.adopts_automatically(&release.app);
+    let lost = without_mount(&release.settings).into_iter().filter(|_| !is_adopted).map(|path| {
         let (name, volume) = new_volume(&path);
         let remedy = match volume.check(&name) {
             Ok(()) if release.settings.source.is_some() => {
                 format!("To keep them, run `pontoon settings set volume.{name}={path} --app {}`", release.app)
             }
-            Ok(()) => format!(
-                "To keep them from then on, add {name} = {{ path = {path:?} }} under [volumes] in pontoon.toml. A new volume does not get \
-                 the files of a running servo: save them with `pontoon cp` before that deploy, and `pontoon volume import` them after it"
-            ),
+            Ok(()) => format!("To keep them, add {name} = {{ path = {path:?} }} under [volumes] in pontoon.toml"),
             Err(_) => "That path cannot be a volume; let the app write to another one, and add it under [volumes] in pontoon.toml".into(),
         };
         format!(
-            "warning: the app keeps files in {path}, which is not a volume, so every deploy and restart deletes them. {remedy}. If they do \
+            "warning: the app keeps files in {path}, which is not a volume, so every deploy and restart begins without them. {remedy}. If they do \
              not matter, write image_volumes = false under [container]"
         )
     });

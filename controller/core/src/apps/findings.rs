@@ -3,10 +3,12 @@
 use pontoon_model::{AppId, Servo};
 
 use super::commands::DismissFinding;
-use crate::level::FINDINGS;
+use crate::level::{ADOPTION, FINDINGS};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
+/// Begins the id of the finding for data at a path. Whoever dismisses it calls that data disposable.
+pub const NO_VOLUME: &str = "no_volume:";
 const MOST_DISMISSED: usize = 100;
 /// In bytes.
 const LONGEST_ID: usize = 500;
@@ -22,13 +24,16 @@ impl State {
         }
         app.dismissed.remove(id);
         app.dismissed.extend(is_dismissed.then(|| id.clone()));
-        if app.dismissed.len() > MOST_DISMISSED {
+        if *is_dismissed && app.dismissed.len() > MOST_DISMISSED {
             return Err(Rejected::conflict(format!(
                 "{name} has {MOST_DISMISSED} dismissed findings, the limit; \
                  bring one back with `pontoon finding restore`"
             )));
         }
         self.put_app(app);
+        if self.feature_level() >= ADOPTION && id.starts_with(NO_VOLUME) {
+            self.apply_disposable(name);
+        }
         Ok(Reply::Done)
     }
 

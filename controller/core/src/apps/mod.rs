@@ -4,7 +4,7 @@ mod base_images;
 pub mod built_in;
 pub(crate) mod commands;
 pub mod data_folders;
-mod findings;
+pub(crate) mod findings;
 mod hooks;
 mod in_place;
 mod jobs;

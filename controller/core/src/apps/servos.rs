@@ -23,7 +23,7 @@ impl State {
     ) -> ServoId {
         self.claim_volumes(want.app, release, &host.name);
         let id = ServoId(self.next_id());
-        self.put_servo(Servo {
+        let servo = Servo {
             id,
             app: want.app.clone(),
             process: want.process.clone(),
@@ -43,7 +43,9 @@ impl State {
             limits_enforced: true,
             waits_for: None,
             author: None,
-        });
+        };
+        self.note_last_servo(&servo);
+        self.put_servo(servo);
         id
     }
 

@@ -66,9 +66,10 @@ impl State {
         if app.deployment == Some(deployment) {
             return Ok(Reply::Deployment(deployment));
         }
-        if let Some(row) = self.release(name, *release).filter(|row| has_own_variables(row)).cloned() {
+        let lacks_volumes = self.has_adopted_volumes(name);
+        if let Some(row) = self.release(name, *release).filter(|row| has_own_variables(row) || lacks_volumes).cloned() {
             super::built_in::check_promotion(self, &row)?;
-            // Its servos have other variables, so new ones of the same files take the requests.
+            // Its servos have other variables or no volumes, so new ones of the same files take the requests.
             self.stop_side_release(name, deployment, "it was promoted");
             return self.release_again(name, *release, row.reason.clone(), true);
         }
@@ -145,6 +146,7 @@ impl State {
             writable: None,
             superseded_by: None,
             replaces_unhealthy: false,
+            adopted: Default::default(),
             base_images: pontoon_model::BaseImages::Current,
             user: self.actor.clone(),
             id,
@@ -222,6 +224,13 @@ impl State {
         if share > 0 && app.live.is_none() {
             return Err(nothing_live(&app.name));
         }
+        if share > 0 && self.has_adopted_volumes(&app.name) {
+            return Err(Rejected::conflict(format!(
+                "{0} keeps files in volumes, which a canary would not have; deploy it without one. `pontoon volume show \
+                 --app {0}` lists them",
+                app.name
+            )));
+        }
         if !self.edge.beside_of(&app.name).iter().any(&is_itself) {
             self.check_limits(app, count.unwrap_or(1))?;
         }
@@ -234,6 +243,10 @@ impl State {
             ))),
             None => Ok(()),
         }
+    }
+
+    fn has_adopted_volumes(&self, app: &AppName) -> bool {
+        self.live_release(app).is_some_and(|live| !live.settings.adopted.is_empty())
     }
 
     pub(crate) fn check_room(&self, app: &AppName, now: usize) -> Result<(), Rejected> {

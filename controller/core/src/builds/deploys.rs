@@ -100,6 +100,7 @@ impl State {
         if settings.replica.is_some() && crate::data::volume_replica::wanted(self, &app.name).is_none() {
             crate::data::volume_replica::check_sites(self, &app.name)?;
         }
+        self.check_adopted(&app.name, settings)?;
         self.check_grant(&app.name, settings)?;
         check_rules(&settings.autoscale)?;
         self.check_initial_scale(app, &settings.initial_scale)
@@ -397,6 +398,7 @@ impl State {
         if let Some(app) = self.apps.get(name).cloned() {
             self.supersede(&app, id);
         }
+        self.carry_adopted(name, release);
         let replaces_unhealthy = self.header.feature_level >= crate::level::FINDINGS
             && self.servos_of(name).any(|servo| self.is_live(servo) && self.fails_its_check(servo));
         self.put_deployment(Deployment {
@@ -411,6 +413,7 @@ impl State {
             writable: None,
             superseded_by: None,
             replaces_unhealthy,
+            adopted: BTreeMap::new(),
             base_images: pontoon_model::BaseImages::Current,
         });
         if let Some(app) = self.apps.get(name).cloned() {

@@ -19,6 +19,7 @@ use crate::state::State;
 struct Storage<'a> {
     volumes: &'a BTreeMap<String, VolumeSettings>,
     mounts: &'a BTreeMap<String, VolumeUse>,
+    adopted: &'a BTreeMap<String, BTreeSet<String>>,
     snapshots: Option<SnapshotSchedule>,
     replica: Option<Failover>,
     /// Keeps an old and a new servo from using the volumes at once.
@@ -31,6 +32,7 @@ impl<'a> Storage<'a> {
         let ReleaseSettings {
             // The present. Of `container`, only the mounts of volumes.
             volumes,
+            adopted,
             container,
             snapshots,
             replica,
@@ -90,6 +92,7 @@ impl<'a> Storage<'a> {
         } = settings;
         Self {
             volumes,
+            adopted,
             mounts: &container.volume_mounts,
             snapshots: *snapshots,
             replica: *replica,
@@ -99,7 +102,9 @@ impl<'a> Storage<'a> {
 
     /// A volume that the older code knows stays at the path where that code looks for it.
     fn carry_into(self, older: &mut ReleaseSettings) -> Result<(), Rejected> {
-        let Self { volumes, mounts, snapshots, replica, in_place } = self;
+        let Self { volumes, adopted, mounts, snapshots, replica, in_place } = self;
+        crate::data::adoption::releases::forget(older, |_| true);
+        older.adopted.clone_from(adopted);
         if volumes.is_empty() {
             return Ok(());
         }

@@ -27,6 +27,7 @@ impl State {
             overrides: None,
             ..original.settings.clone()
         };
+        crate::data::adoption::releases::forget(&mut settings, |_| true);
         if let Some(version) = &settings.version {
             self.check_version_name(&app, version, Some(original.bundle.digest))?;
         }

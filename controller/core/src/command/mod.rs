@@ -221,6 +221,7 @@ commands! {
     NoteLosses,
     NoteStoredState,
     NoteKeptBackups,
+    NoteWrittenFiles,
     ProtectApp,
     DismissFinding,
     Undelete,

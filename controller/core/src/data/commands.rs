@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pontoon_model::{
     AppName, ArchivePosition, BackupTarget, ChunkHeader, HostName, Incarnation, LastCopy, Layout, Link, Location, Loss,
     MemberId, MemberReport, Place, Repository, Secret, ServoId, StoredBackup, StoredState, TargetFindings, Timestamp,
-    Trouble, VolumeAction, VolumeSnapshot, wire,
+    Trouble, VolumeAction, VolumeSnapshot, WrittenOnHost, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -83,6 +83,25 @@ pub enum TaskStep {
     Rehearsed(pontoon_model::operations::Rehearsal),
     /// Like `Stored`, and records the serial that these folders got for the snapshot. From feature level 8 on.
     StoredWithSerial { snapshot: Box<VolumeSnapshot>, folders: Vec<String>, serial: u64 },
+    /// What the hosts of an adoption have. From feature level 8 on, like the following.
+    Found(BTreeMap<HostName, WrittenOnHost>),
+    /// Adds the volumes for the copies that are on the adoption's host.
+    AddVolumes,
+    /// Ends an adoption, with what its hosts have left.
+    Adopted(BTreeMap<HostName, WrittenOnHost>),
+}
+
+/// Records what hosts have of an app's data outside its volumes.
+#[wire(kind = 154, level = 8)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteWrittenFiles {
+    pub app: AppName,
+    pub id: pontoon_model::AppId,
+    /// Whether these are the hosts for which the planner waits. One that has not answered is missing.
+    pub is_check: bool,
+    /// The one that was in progress when they were asked.
+    pub deployment: Option<pontoon_model::DeploymentId>,
+    pub hosts: BTreeMap<HostName, WrittenOnHost>,
 }
 
 /// Records whether the libraries of a PostgreSQL server sort text differently from those that built its indexes.

@@ -1,5 +1,6 @@
 //! Data that outlives servos: volumes, their replicas and snapshots, replicated PostgreSQL, links to services, and backups.
 
+pub mod adoption;
 mod backups;
 pub(crate) mod commands;
 mod links;

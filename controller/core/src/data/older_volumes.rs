@@ -120,6 +120,7 @@ pub(crate) fn builds_on_volumes(action: &VolumeAction) -> bool {
         | VolumeAction::Destroy
         | VolumeAction::Move { .. }
         | VolumeAction::Import { .. }
+        | VolumeAction::Adopt(_)
         | VolumeAction::Upgrade { .. } => true,
     }
 }

@@ -147,6 +147,9 @@ impl State {
         if servo.status.is_up() {
             self.note_mounted(&servo);
         }
+        if ended || servo.status.is_up() {
+            self.note_restarted(&servo);
+        }
         if ended {
             self.note_end_of_run(&servo);
         }

@@ -10,6 +10,8 @@ use pontoon_model::{BalancerName, HostName, Incarnation, MemoryBytes, RouteVersi
 pub struct Observed {
     pub hosts: BTreeMap<HostName, HostHeartbeat>,
     pub balancers: BTreeMap<BalancerName, BalancerStatus>,
+    /// For a forecast, in which nobody asks hosts for the files that servos have written.
+    pub expects_no_files: bool,
 }
 
 /// The last heartbeat of an agent.

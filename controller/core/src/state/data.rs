@@ -176,12 +176,19 @@ impl State {
             && copies.task.is_none()
             && copies.repositories.is_empty()
             && copies.replica.is_none()
-            && copies.archive.histories.is_empty();
+            && copies.archive.histories.is_empty()
+            && !self.remembers_adoption(app, &copies);
         match is_empty && !self.volumes.contains_key(app) {
             true => self.copies.remove(app),
             false => self.copies.insert(app.clone(), CopiesRow { app: app.clone(), copies }.into()),
         };
         self.touch_plan();
+    }
+
+    /// Its operation and the next attempt need to know how it ended, also if the app has got no volume.
+    fn remembers_adoption(&self, owner: &AppName, copies: &Copies) -> bool {
+        let exists = self.apps.contains_key(owner) || self.group_named(owner).is_some();
+        exists && copies.ended.iter().any(|task| matches!(task.action, VolumeAction::Adopt(_)))
     }
 
     pub(crate) fn edit_links(&mut self, app: &AppName, change: impl FnOnce(&mut BTreeMap<String, Link>)) {

@@ -43,6 +43,10 @@ impl State {
         self.header.time = self.header.time.max(now);
         self.header.route_version = RouteVersion(index);
         self.header.last_id = (self.header.last_id / IDS + 2) * IDS;
+        if self.header.feature_level >= level::ADOPTION {
+            // Hosts may have files of apps that this state has never heard of.
+            self.header.last_owner_id = (self.header.last_owner_id / IDS + 2) * IDS;
+        }
         self.controllers = OrdMap::new();
         // Agents accept an assignment only if it is newer than theirs.
         let newer = |host: &Host| Arc::new(Host { generation: index, ..host.clone() });

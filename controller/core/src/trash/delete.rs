@@ -84,6 +84,10 @@ impl State {
     pub(super) fn put_volume_into_trash(&mut self, before: &Self, owner: &AppName, volume: &str) -> DeletionId {
         let mut rows = before.no_rows();
         self.copy_removed_volumes(before, owner, &mut rows);
+        if let Some(release) = before.adopter_of(owner, volume) {
+            // Nothing else says where the volume was mounted.
+            rows.releases.insert((release.app.clone(), release.number), release.clone());
+        }
         let what = Deleted::Volume(DeletedVolume { app: owner.clone(), volume: volume.to_owned() });
         self.put_into_trash(before, before.new_deletion(what), rows);
         DeletionId(self.header.deletions_made)

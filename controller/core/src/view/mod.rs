@@ -186,7 +186,12 @@ fn servo_spec<E>(
             .map(|row| row.base_image_of()),
         image_tag: release.settings.image_tag.as_ref().map(|tag| tag.name.clone()),
         keeps_files_for: state.keeps_files_for(servo),
+        files_are_adopted: state.feature_level() >= level::ADOPTION,
+        disposable: Vec::new(),
     };
+    if let Some(app) = state.app(&servo.app).filter(|_| spec.files_are_adopted) {
+        spec.disposable.extend(crate::data::adoption::disposable(app).map(str::to_owned));
+    }
     if let Some(orders) = spec.member.as_ref().filter(|orders| !orders.standalone) {
         spec.env.insert(ReplicationRow::MEMBER_VARIABLE.to_owned(), orders.member.to_string());
     }
@@ -398,7 +403,7 @@ fn why_no_servo(state: &State, app: &App, process: &ProcessName) -> String {
         return if state.is_asleep(app) { Route::SLEEPING } else { "it is scaled to zero" }.to_owned();
     }
     let deployment = app.deployment.and_then(|id| state.deployment(id));
-    if deployment.is_some_and(|row| matches!(row.phase, Phase::InPlace { .. })) {
+    if app.files.is_restarting || deployment.is_some_and(|row| matches!(row.phase, Phase::InPlace { .. })) {
         return Route::REPLACED.to_owned();
     }
     Route::NOT_READY.to_owned()

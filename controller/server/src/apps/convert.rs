@@ -103,7 +103,11 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             _ => None,
         },
         watched: row.phase.before().is_some() && app.live.is_some_and(|live| live.deployment == row.id),
-        warnings: [unhealthy, completed, outdated, old_code(state, app, row)].into_iter().flatten().collect(),
+        warnings: [unhealthy, completed, outdated, old_code(state, app, row)]
+            .into_iter()
+            .flatten()
+            .chain(adopted(state, row))
+            .collect(),
         superseded: row.is_superseded(),
         started_at: row.started_at.0,
         ended_at: match row.phase {
@@ -111,6 +115,18 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             _ => None,
         },
     }
+}
+
+/// What has become a volume for this deployment, and how to undo that.
+fn adopted<'a>(state: &'a State, row: &'a Deployment) -> impl Iterator<Item = String> + 'a {
+    let (app, owner) = (&row.app, state.data_owner(&row.app));
+    row.adopted.iter().map(move |(volume, paths)| {
+        format!(
+            "{app} has written {}, so that is now in the volume {volume}; the app stays on one host, and is deployed in \
+             place. If these files do not matter, `pontoon volume remove {volume} --app {owner}` undoes that",
+            pontoon_model::list_paths(paths)
+        )
+    })
 }
 
 /// A change of variables or a restart after a failed deploy must not look as if it had mended that.

@@ -91,8 +91,11 @@ impl LeaderTask for BaseImageMover {
     }
 }
 
-/// The files and folders of an app that a restart would delete.
+/// The files and folders that an app would be without after a restart.
 fn at_risk(state: &State, app: &AppName, unkept: &[UnkeptFiles]) -> BTreeSet<String> {
+    if state.app(app).is_some_and(|app| pontoon_core::data::adoption::is_automatic(state, app)) {
+        return BTreeSet::new();
+    }
     let is_lasting = |files: &&UnkeptFiles| state.servo(files.servo).is_some_and(|servo| state.is_live(servo));
     let found =
         unkept.iter().filter(|files| files.app == *app).filter(is_lasting).flat_map(|files| files.paths.clone());
@@ -108,12 +111,12 @@ fn renewable(state: &State, old: &OldBaseImages, unkept: &[UnkeptFiles]) -> BTre
 
 fn blocked(app: &AppName, paths: BTreeSet<String>) -> Problem {
     let message = format!(
-        "it is not restarted for the security updates of its base image, as that would delete its files outside \
+        "it is not restarted for the security updates of its base image, as it would then lack its files outside \
          volumes: {}",
         Vec::from_iter(paths).join(", ")
     );
     Problem::of_app(Warning, Kind::RenewalBlocked, app, message).next_step(format!(
-        "save them with `pontoon cp`, and put their folder in a volume; if they do not matter, run `pontoon restart \
+        "`pontoon volume adopt --app {app}` moves them into volumes; if they do not matter, run `pontoon restart \
          --app {app}`"
     ))
 }
@@ -186,8 +189,13 @@ mod tests {
         let (app, servo) = (state.apps().next().unwrap(), state.servos().next().unwrap().id);
         let old = [(servo, BaseImageAge { days: 8, is_replaced: true })].into();
         assert_eq!(renewable(&state, &old, &[]), [servo].into());
-        let unkept =
-            [UnkeptFiles { servo, app: app.name.clone(), paths: vec!["/app/db.sqlite3".into()], set_aside: true }];
+        let unkept = [UnkeptFiles {
+            servo,
+            app: app.name.clone(),
+            paths: vec!["/app/db.sqlite3".into()],
+            set_aside: true,
+            is_adopted: false,
+        }];
         assert!(renewable(&state, &old, &unkept).is_empty());
         assert_eq!(problem(&state, app, &old, &unkept).unwrap().kind, Kind::RenewalBlocked);
     }

@@ -25,6 +25,7 @@ pub(crate) fn unkept_in(state: &State, usage: &HostUsage) -> impl Iterator<Item 
             app: servo.app.clone(),
             paths: paths.clone(),
             set_aside: state.keeps_files_for(servo).is_some(),
+            is_adopted: state.app(&servo.app).is_some_and(|app| pontoon_core::data::adoption::is_automatic(state, app)),
         })
     })
 }

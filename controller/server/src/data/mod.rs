@@ -36,7 +36,7 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, copier: Copier) {
     runner.add(TargetWatcher(copier.clone()));
     runner.add(backup::unfinished::Sweeper(api.cluster.clone()));
     runner.add(trash::Expiry(api.cluster.clone()));
-    runner.add(volumes::set_aside::SetAsideMover(copier.clone()));
+    runner.add(volumes::adoption::checks::FileChecker(copier.clone()));
     runner.add(services::collations::CollationWatcher(copier.clone()));
     runner.add(copier);
 }

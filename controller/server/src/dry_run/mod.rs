@@ -1,5 +1,6 @@
 //! A dry run of a project's changes (docs/decisions/0071). The handlers of the real requests run on a copy of the
-//! state, so it has no rules of its own, except that a link into another project must be asked for by name.
+//! state, so it has no rules of its own, except two that only hold for a file: a link into another project must be
+//! asked for by name, and an app with data is not pruned.
 
 mod body;
 mod requests;

@@ -16,11 +16,13 @@ use super::body::Upload;
 use crate::blobs::{BlobStore, Fetcher, Incoming};
 use crate::builds::start::Builder;
 use crate::builds::{settings, source};
+use crate::data::volumes::adoption::guards::check_may_prune;
 use crate::data::{links, replication, services};
 use crate::git_sync::{self, GitSync, connect};
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot};
+use crate::rest::params::find_app;
 use crate::rest::state_copy::StateCopy;
 use crate::rest::{Api, ApiParts};
 use crate::traffic::{app_access, domain_moves, edge};
@@ -165,7 +167,11 @@ impl Requests {
             AppChange::RemoveJob(name) => {
                 apps::jobs::remove(cluster, key, Path((path.0, name.to_string()))).await?;
             }
-            AppChange::RemoveApp => drop(apps::handlers::destroy(cluster, key, path).await?),
+            AppChange::RemoveApp => {
+                apps::handlers::destroy(cluster, key, path).await?;
+                // As for an app with volumes. One that is renamed in the file would otherwise start empty.
+                check_may_prune(&self.api, &state, find_app(&state, app)?).await?;
+            }
         }
         Ok(Vec::new())
     }

@@ -57,7 +57,7 @@ impl WaitReasons {
             let (applied, drained) = (state.route_version(), state.route_version());
             (balancer.name.clone(), BalancerStatus { applied, drained, busy: None, heard_at: now })
         });
-        let observed = Observed { hosts: hosts.collect(), balancers: balancers.collect() };
+        let observed = Observed { hosts: hosts.collect(), balancers: balancers.collect(), ..Observed::default() };
         Arc::new(plan(state, &observed, &PlanInput { now, leader_since: now }).waiting)
     }
 }

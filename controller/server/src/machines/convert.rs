@@ -40,6 +40,7 @@ pub(crate) fn host(state: &State, host: &Host) -> api::Host {
         open_ports: state.firewall().open_ports_of(&host.name).map(|row| row.why.clone()),
         architecture: host.facts.architecture.clone(),
         labels: host.facts.labels.clone(),
+        set_aside: pontoon_core::data::adoption::apps_with_copies_on(state, &host.name).into_iter().cloned().collect(),
     }
 }
 

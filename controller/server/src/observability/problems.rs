@@ -87,6 +87,7 @@ pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts,
         problems.extend(apps::maintenance::problem(state, app, &reports.old_base_images, &reports.unkept));
         problems.extend(image_updates::problem(state, app, &reports.tag_checks));
         problems.extend(volumes::problems::all(state, app, &reports.volumes, now));
+        problems.extend(volumes::adoption::problems::all(state, app, now));
         problems.extend(volumes::problems::dump_failed(state, &app.name));
         problems.extend(crate::accounts::departure::problem(state, app));
         problems.extend(reports.conflicts.iter().filter(|one| one.app.as_ref() == Some(&app.name)).cloned());

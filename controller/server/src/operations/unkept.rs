@@ -55,8 +55,13 @@ mod tests {
             };
             stop(&state, &update, &Advance::Begin(Vec::new()), unkept).is_some()
         };
-        let files =
-            [UnkeptFiles { servo: servo.id, app: app.clone(), paths: vec!["/app/db.sqlite3".into()], set_aside: true }];
+        let files = [UnkeptFiles {
+            servo: servo.id,
+            app: app.clone(),
+            paths: vec!["/app/db.sqlite3".into()],
+            set_aside: true,
+            is_adopted: false,
+        }];
         assert!(stops(Author::Cluster, &files));
         assert!(!stops(Author::Cluster, &[]));
         assert!(!stops(Author::Token { id: TokenId::default(), name: "ci".into() }, &files));

@@ -19,6 +19,9 @@ pub struct Volume {
     pub folder: String,
     /// Whether the live release uses it.
     pub in_use: bool,
+    /// The paths that the cluster has made it for, if no source names it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub adopted: Vec<String>,
     /// Its disk space, if its host has reported that lately.
     pub used: Option<MemoryBytes>,
     /// What it is expected to stay below.
@@ -62,6 +65,9 @@ pub struct AppData {
     /// Whether the volumes are older than one of their copies, as after a return to a disk image.
     #[serde(default)]
     pub went_back: bool,
+    /// The app was stopped to get or lose an adopted volume, and its next servo is not up yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restarting: bool,
     /// Why its WAL cannot be archived.
     #[serde(default)]
     pub archive_error: Option<String>,
@@ -119,6 +125,13 @@ pub struct RunningTask {
 pub struct Prune {
     /// Also deletes all snapshots.
     pub snapshots: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Adopt {
+    /// The last part of the path of a leftover. Its versions take the place of those in the volumes, which are set aside.
+    pub prefer: Option<String>,
 }
 
 impl AppData {

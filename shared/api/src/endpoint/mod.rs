@@ -441,6 +441,9 @@ generate::endpoints! {
         /// Goes on with volumes that have gone back in time. Their newer replica is set aside.
         KeepVolumes: POST "/v1/apps/{app}/data/keep", OwnApp,
             keep_volumes(app: &AppName) => Changed;
+        /// Starts the operation that moves what the app has written outside its volumes into volumes. The app restarts.
+        AdoptFiles: POST "/v1/apps/{app}/data/adopt", OwnApp,
+            adopt_files(app: &AppName), body volumes::Adopt => Changed;
         /// Deletes the files that were set aside.
         PruneVolumes: POST "/v1/apps/{app}/data/prune", AdminApp,
             prune_volumes(app: &AppName), body volumes::Prune => Changed;

@@ -31,6 +31,9 @@ pub struct Host {
     pub architecture: Option<Architecture>,
     #[serde(default)]
     pub labels: Labels,
+    /// The apps of which only this host has files that are set aside. They wait for an adoption or a decision.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub set_aside: Vec<pontoon_model::AppName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

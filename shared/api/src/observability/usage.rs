@@ -13,25 +13,29 @@ pub struct Usage {
     pub unkept_files: Vec<UnkeptFiles>,
 }
 
-/// Databases and uploads that a servo has written outside its volumes, and that its successor will not have.
+/// Databases and uploads that a servo has written outside its volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnkeptFiles {
     pub servo: ServoId,
     pub app: AppName,
     pub paths: Vec<String>,
-    /// Whether its host keeps them for 48 hours after that.
+    /// Whether its host keeps them after the servo is gone.
     #[serde(default)]
     pub set_aside: bool,
+    /// Whether they move into a volume before the servo is replaced.
+    #[serde(default)]
+    pub is_adopted: bool,
 }
 
 impl UnkeptFiles {
     /// For somebody who replaces the servos of `app`.
     pub fn warning(all: &[Self], app: &AppName) -> Option<String> {
-        let Self { servo, paths, set_aside, .. } = all.iter().find(|files| files.app == *app)?;
+        let Self { servo, paths, set_aside, is_adopted, .. } = all.iter().find(|files| files.app == *app)?;
         let fate = match set_aside {
+            true if *is_adopted => "the app pauses while that moves into one".to_owned(),
             true => format!(
-                "its successor starts without that. Up to 2 GiB are set aside for 48 hours; \
-                 `pontoon finding list --app {app}` has the command that puts them into a volume"
+                "its successor starts without that. It is set aside; `pontoon finding list --app {app}` has the \
+                 command that puts it into a volume"
             ),
             false => {
                 "that is deleted when it is replaced. To keep it, put its folder in a volume; `pontoon cp` copies \

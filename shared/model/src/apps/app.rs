@@ -77,6 +77,8 @@ pub struct App {
     /// The ids of the findings that people do not want to see.
     #[since(7)]
     pub dismissed: BTreeSet<String>,
+    #[since(8)]
+    pub files: crate::AppFiles,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
     #[since(9)]
@@ -110,6 +112,7 @@ impl App {
             permits: Permits::default(),
             managed_env: BTreeMap::new(),
             dismissed: BTreeSet::new(),
+            files: crate::AppFiles::default(),
             settings: BTreeMap::new(),
             awaited_host: None,
             #[cfg(feature = "next-level")]

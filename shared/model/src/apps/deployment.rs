@@ -1,6 +1,6 @@
 //! Deployments: moving an app from one release to another.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,9 @@ pub struct Deployment {
     /// The services that its release command could write to. `None` if that was not recorded.
     #[since(8)]
     pub writable: Option<BTreeSet<AppName>>,
+    /// The paths that were adopted for it, by volume.
+    #[since(8)]
+    pub adopted: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Deployment {

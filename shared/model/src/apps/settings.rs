@@ -176,6 +176,9 @@ pub struct ReleaseSettings {
     /// Only of a new app's builds: they wait for these URLs of databases that are being created.
     #[since(7)]
     pub awaited_env: BTreeSet<String>,
+    /// Those of `volumes` that the cluster has made for what the app wrote, each with the paths that it was made for.
+    #[since(8)]
+    pub adopted: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the

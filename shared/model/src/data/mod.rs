@@ -16,3 +16,4 @@ pub mod task_error;
 pub mod transfer;
 pub mod trash;
 pub mod volume;
+pub mod written;

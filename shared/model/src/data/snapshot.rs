@@ -270,6 +270,16 @@ pub struct Leftover {
     /// Set if these files were a volume until other data replaced it.
     #[since(7)]
     pub saved_as: Option<crate::SavedAs>,
+    /// Set if these are files that a servo wrote outside its volumes.
+    #[since(8)]
+    pub written: Option<crate::SetAside>,
+}
+
+impl Leftover {
+    pub fn new(location: Location, since: Timestamp, why: &str, delete_at: Option<Timestamp>) -> Self {
+        let (why, has_writes_after, replaced_by_copy_of) = (why.to_owned(), None, None);
+        Self { location, since, why, delete_at, has_writes_after, replaced_by_copy_of, saved_as: None, written: None }
+    }
 }
 
 /// What a task does with the volumes of an app.
@@ -324,6 +334,9 @@ pub enum VolumeAction {
         /// Of the folder that is copied. The cluster sets this.
         generation: u64,
     },
+    /// From feature level 8 on. The API shows only its operation.
+    #[schemars(skip)]
+    Adopt(crate::Adoption),
 }
 
 impl VolumeAction {
@@ -353,6 +366,7 @@ impl fmt::Display for VolumeAction {
             Self::Import { volume, .. } => write!(f, "importing the volume {volume}"),
             Self::Upgrade { version, is_rehearsal: true, .. } => write!(f, "trying PostgreSQL {version} on a copy"),
             Self::Upgrade { version, .. } => write!(f, "moving to PostgreSQL {version}"),
+            Self::Adopt(_) => f.write_str("moving written files into volumes"),
         }
     }
 }
@@ -507,7 +521,11 @@ impl Copies {
     /// Whether the cluster may start `action` by itself. After a failure it backs off, from 5 minutes to more than 5 hours, because each
     /// attempt interrupts the app.
     pub fn may_retry(&self, action: &VolumeAction, now: Timestamp) -> bool {
+        self.task.is_none() && !self.backs_off(action, now)
+    }
+
+    pub fn backs_off(&self, action: &VolumeAction, now: Timestamp) -> bool {
         let backoff = Duration::from_secs(150 << self.failures(action).count().min(7));
-        self.task.is_none() && self.failures(action).next().is_none_or(|last| now.since(last.at) >= backoff)
+        self.failures(action).next().is_some_and(|last| now.since(last.at) < backoff)
     }
 }

@@ -1,6 +1,6 @@
 //! Volumes: folders of an app that outlive its servos.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -89,6 +89,16 @@ pub struct Volume {
     /// Of a PostgreSQL service whose files a task has written. Otherwise they have the version of its release.
     #[since(7)]
     pub postgres: Option<crate::PostgresVersion>,
+    /// Recorded when the app that has adopted it is removed, for the next app of that name.
+    #[since(8)]
+    pub adopted: Option<AdoptedVolume>,
+}
+
+/// What the live release knew of an adopted volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AdoptedVolume {
+    pub mount: VolumeSettings,
+    pub paths: BTreeSet<String>,
 }
 
 /// The volumes of an app or a [group](crate::Group), all on one host. They are kept when the app is destroyed.

@@ -139,6 +139,12 @@ pub struct ServoSpec {
     /// The app for which its host sets aside what it has written outside its volumes.
     #[since(7)]
     pub keeps_files_for: Option<crate::AppId>,
+    /// The cluster moves those files into volumes. Otherwise the agent does, when a servo starts with a volume for them.
+    #[since(8)]
+    pub files_are_adopted: bool,
+    /// The paths below which nothing is set aside. They change while the servo runs.
+    #[since(8)]
+    pub disposable: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -192,6 +198,8 @@ impl ServoSpec {
             base_image_of: None,
             image_tag: None,
             keeps_files_for: None,
+            files_are_adopted: false,
+            disposable: Vec::new(),
             wall: None,
         }
     }

@@ -93,7 +93,7 @@ impl DockerRuntime {
         }
         let fits = self.waiting.lock().get(&servo) == Some(&made_from(launch));
         if fits {
-            self.move_files_into_volumes(&launch.spec).await?;
+            self.provide_written(&launch.spec).await?;
         }
         // Growing a file takes no free space.
         let open = || fs::File::options().write(true).open(self.gate(servo))?.set_len(1);

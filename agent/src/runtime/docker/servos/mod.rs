@@ -3,6 +3,8 @@
 pub(super) mod events;
 pub(super) mod gate;
 pub(super) mod insides;
+mod keeping;
+mod loose_files;
 mod mounts;
 pub(super) mod names;
 mod options;

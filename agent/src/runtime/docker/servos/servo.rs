@@ -18,6 +18,7 @@ use bollard::query_parameters::{
 use pontoon_model::{GroupSpec, ServoId, ServoSpec};
 use pontoon_terminal::{AWAIT, awaited_command};
 
+use super::keeping::is_retired;
 use super::options::{OOM_SCORE_OF_ONE_OFF, init_options, with_options};
 use super::volumes::lease_option;
 use crate::host::internal_addresses::AddressBlock;
@@ -48,7 +49,7 @@ impl DockerRuntime {
         let options = ListContainersOptionsBuilder::default().all(true).filters(&self.servo_filter()).build();
         let containers = self.engine.list_containers(Some(options)).await.map_err(unreachable)?;
         let (mut found, mut endpoints) = (Vec::with_capacity(containers.len()), Vec::new());
-        for container in containers {
+        for container in containers.into_iter().filter(|container| !is_retired(container)) {
             let labels = container.labels.clone().unwrap_or_default();
             let Some(servo) = labels::servo(&labels) else { continue };
             if let Some(name) = container.names.iter().flatten().next() {
@@ -230,12 +231,19 @@ impl DockerRuntime {
         host_access::add(&mut body, &spec.container.host).map_err(|why| RuntimeError::Start { servo: spec.id, why })?;
         let allowance = Allowance::of_servo(&self.settings, &spec.container.host);
         let created = admission::create(&self.engine, &name, body, &allowance).await;
-        if created.is_ok()
-            && let Err(error) = self.provide_parents(spec, &name).await
-        {
+        if created.is_err() {
+            return Ok(created);
+        }
+        self.containers.known().remove(&spec.id);
+        self.containers.never_up().insert(spec.id);
+        if let Err(error) = self.provide_parents(spec, &name).await {
             // As when one of them is a link.
             tracing::info!(%error, "the folders above a volume keep their owner");
         }
+        self.provide_loose_files(spec, &name).await.map_err(|error| RuntimeError::Start {
+            servo: spec.id,
+            why: format!("the files that it keeps among its code cannot be put there: {error}"),
+        })?;
         Ok(created)
     }
 
@@ -254,7 +262,7 @@ impl DockerRuntime {
         self.provide_lease(&launch.spec)?;
         self.enclose_servo(&launch.spec).await?;
         if !self.is_gate_closed(servo) {
-            self.move_files_into_volumes(&launch.spec).await?;
+            self.provide_written(&launch.spec).await?;
         }
         let name = self.servo_name(servo);
         bridge::start(&self.engine, &self.settings, &name).await.map_err(|error| {
@@ -365,10 +373,10 @@ impl DockerRuntime {
     }
 
     pub(in crate::runtime::docker) async fn remove_servo(&self, servo: ServoId) -> Result<(), RuntimeError> {
-        self.set_files_aside(servo).await?;
-        self.remove_container(&self.servo_name(servo))
-            .await
-            .map_err(|error| RuntimeError::Stop { servo, why: describe(&error) })?;
+        if !self.retire_with_data(servo).await? {
+            let removed = self.remove_container(&self.servo_name(servo)).await;
+            removed.map_err(|error| RuntimeError::Stop { servo, why: describe(&error) })?;
+        }
         files::remove(&self.settings, servo);
         self.remove_gate(servo);
         self.remove_mounts(servo).await;

@@ -13,12 +13,15 @@ use bollard::models::{
 use bollard::query_parameters::UploadToContainerOptionsBuilder;
 use pontoon_model::{ServoSpec, VolumeMount};
 
-use crate::host::new_folder::NewFolder;
+use super::keeping::blocking;
+use crate::host::folder::Folder;
+use crate::host::new_folder::{NewFolder, remove};
 use crate::runtime::docker::containers::admission::{self, Allowance};
 use crate::runtime::docker::containers::labels;
 use crate::runtime::docker::engine::describe;
 use crate::runtime::docker::storage::files;
 use crate::runtime::docker::{DockerRuntime, UID};
+use crate::runtime::set_aside::{LACKS_IMAGE, add_missing};
 use crate::runtime::{RuntimeError, lease};
 
 const LEASE_INSIDE: &str = "/.pontoon/lease";
@@ -63,6 +66,9 @@ impl DockerRuntime {
             // As in Docker, the first service of a group that has files at its path fills a shared volume.
             if spec.group.is_some() && own_image && !is_new {
                 self.populate_if_empty(&folder, image, &inside).await.map_err(failed)?;
+            }
+            if fs::symlink_metadata(folder.join(LACKS_IMAGE)).is_ok() {
+                self.add_files_of_image(&folder, image, &inside).await.map_err(failed)?;
             }
             let source = Some(folder.display().to_string());
             let read_only = spec.container.volume_mounts.get(&inside).map(|used| used.read_only);
@@ -133,6 +139,15 @@ impl DockerRuntime {
         copy_owner_and_mode(copy.path(), folder)
     }
 
+    /// An adopted folder has only what the app wrote, and would hide what the image has there.
+    async fn add_files_of_image(&self, folder: &Path, image: &str, inside: &str) -> io::Result<()> {
+        let _creating = self.images.creating.lock().await;
+        let copy = NewFolder::create(&folder.with_added_extension("image"))?;
+        self.populate(copy.path(), image, inside).await?;
+        let (of_image, volume) = (Folder::open(copy.path())?, Folder::open(folder)?);
+        blocking(move || add_missing(&of_image, &volume).and_then(|()| remove(&volume.entry(LACKS_IMAGE)))).await
+    }
+
     /// Returns false if another servo has just made it.
     async fn make_volume(&self, folder: &Path, image: &str, own_image: bool, inside: &str) -> io::Result<bool> {
         // Several servos of the app may start at once.
@@ -149,7 +164,6 @@ impl DockerRuntime {
         if own_image || Path::new(inside).starts_with("/app") {
             self.populate(new.path(), image, inside).await?;
         }
-        self.shelf.new_volumes().insert(folder.to_owned());
         new.commit().map(|()| true)
     }
 

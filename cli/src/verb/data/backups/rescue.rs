@@ -1,4 +1,4 @@
-//! Shows the cluster's answers about its backup target: what a rescue would bring back, and what a change leaves behind.
+//! Shows the answers about the backup target: what a rescue would bring back, and what a change leaves behind.
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};

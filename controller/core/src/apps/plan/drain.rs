@@ -83,9 +83,10 @@ fn stop_at(draft: &Draft<'_>, servo: &Servo, version: RouteVersion, since: Times
 fn longest_drain(draft: &Draft<'_>, servo: &Servo, since: Timestamp) -> Duration {
     let deployment = draft.state.app(&servo.app).and_then(|app| draft.state.deployment(app.deployment?));
     let release = draft.state.release(&servo.app, servo.release);
-    // In both cases its successor cannot start before it has ended.
+    // In these cases its successor cannot start before it has ended.
     if deployment.is_some_and(|row| matches!(row.phase, Phase::InPlace { old, .. } if old == servo.id))
         || release.is_some_and(|release| !release.settings.volumes.is_empty())
+        || draft.state.app(&servo.app).is_some_and(|app| app.files.is_restarting)
     {
         return in_place::IN_FLIGHT_GRACE;
     }

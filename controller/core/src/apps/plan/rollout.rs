@@ -25,7 +25,8 @@ pub const PATIENCE: Duration = Duration::from_secs(40);
 /// never end would block the deployment forever.
 pub const ROOM_COMES_WITHIN: Duration = Duration::from_secs(5 * 60);
 
-pub(crate) fn step(draft: &mut Draft<'_>) {
+/// `holds` says whether an app's servos must stay as they are for now.
+pub(crate) fn step(draft: &mut Draft<'_>, holds: fn(&mut Draft<'_>, &AppName) -> bool) {
     let mut apps = draft.apps();
     if draft.state.holds_apps() {
         for name in Vec::from_iter(apps.extract_if(.., |name| !draft.state.has_rescued_data(name))) {
@@ -34,6 +35,7 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
             }
         }
     }
+    apps.retain(|name| !holds(draft, name));
     let priority = |name: &AppName| {
         let live = draft.state.app(name)?.live?;
         Some(draft.state.release(name, live.release)?.settings.placement.priority)
@@ -134,7 +136,7 @@ fn answers_with_errors(state: &State, app: &App, deployment: &Deployment) -> Opt
             .find_map(|servo| Some((servo.id, unhealthy(state, &servo)?)))
     };
     let live = app.live.filter(|live| live.deployment != deployment.id)?;
-    let has_stopped_them = matches!(deployment.phase, Phase::InPlace { .. });
+    let has_stopped_them = deployment.phase.is_mixed();
     if first(live.deployment).is_some() || (has_stopped_them && deployment.replaces_unhealthy) {
         return None;
     }
@@ -309,6 +311,20 @@ fn to_replace(state: &State, app: &App, deployment: DeploymentId) -> Option<Serv
     let has_check = release.health.path.is_some() || release.settings.health_command.is_some();
     (has_check && release.settings.volumes.is_empty()).then_some(())?;
     servos_of_deployment(state, app, deployment).find(|servo| matches!(servo.status, ServoStatus::Unhealthy { .. }))
+}
+
+/// Whether a process type has just the live servos that it should have, so that none is about to be placed or stopped.
+pub(crate) fn is_settled(state: &State, app: &App, process: &ProcessName) -> bool {
+    let has_process = state.live_release(&app.name).is_some_and(|release| release.processes.contains_key(process));
+    let Some(live) = app.live.filter(|_| has_process).map(|live| live.deployment) else { return true };
+    let (count, replaced) = (app.scale_of(process).count, to_replace(state, app, live).map(|servo| servo.id));
+    let is_in_site = |servo: &Servo| count.anywhere > 0 || count.in_site.get(&servo.site).is_some_and(|n| *n > 0);
+    let good = on_kept_hosts(state, app, process, live)
+        .filter(|servo| !servo.could_not_start() && Some(servo.id) != replaced && is_in_site(servo));
+    match count.total() {
+        0 => servos_of_process(state, app, process, live).next().is_none(),
+        wanted => good.count() >= wanted as usize,
+    }
 }
 
 /// Places the missing servos of a deployment, until each process type has `most`. Returns why some found no host.

@@ -28,6 +28,7 @@ impl State {
                 generation,
                 has_files: false,
                 postgres: None,
+                adopted: None,
             });
         }
         if row.volumes.len() > known {
@@ -40,7 +41,10 @@ impl State {
         let owner = self.data_owner(app);
         let Some((live, row)) = self.live_release(app).zip(self.volumes_of(owner)) else { return Ok(()) };
         let is_left = |name: &String| {
-            !settings.volumes.contains_key(name) && row.volumes.get(name).is_some_and(|volume| volume.has_files)
+            let is_carried = live.settings.adopted.contains_key(name);
+            !is_carried
+                && !settings.volumes.contains_key(name)
+                && row.volumes.get(name).is_some_and(|one| one.has_files)
         };
         // In a group, another service may have taken over what this one no longer mounts.
         let releases = self.releases(app).filter(|release| owner == app || release.number == live.number);
@@ -86,7 +90,8 @@ impl State {
         self.volumes.get(app).filter(|row| row.volumes.contains_key(volume)).ok_or_else(|| {
             Rejected::not_found(format!("{app} has no volume {volume}; `pontoon volume list` lists the volumes"))
         })?;
-        let uses = |settings: &ReleaseSettings| settings.volumes.contains_key(volume);
+        let is_disowned = self.disown_volume(app, volume)?;
+        let uses = |settings: &ReleaseSettings| !is_disowned && settings.volumes.contains_key(volume);
         let user = self.volume_users(app).find(|servo| {
             let release = self.release(&servo.app, servo.release);
             release.is_some_and(|row| uses(&row.settings)) && !self.host_is(&servo.host, HostState::Lost)
@@ -108,6 +113,7 @@ impl State {
     pub(crate) fn release_volumes(&mut self, app: &AppName) {
         self.end_volume_task(app, Some("the app was destroyed".into()));
         self.record_last_setup(app);
+        self.record_adopted(app);
         self.dissolve_members(app, "the service was destroyed");
         self.remove_replication(app);
         let is_service = self.service(app).is_some();
@@ -132,15 +138,7 @@ impl State {
     }
 
     pub(crate) fn add_leftover(&mut self, app: &AppName, location: Location, why: &str, delete_at: Option<Timestamp>) {
-        let leftover = Leftover {
-            location,
-            since: self.header.time,
-            why: why.to_owned(),
-            delete_at,
-            has_writes_after: None,
-            replaced_by_copy_of: None,
-            saved_as: None,
-        };
+        let leftover = Leftover::new(location, self.header.time, why, delete_at);
         self.change_copies(app, |copies| copies.leftovers.push(leftover));
     }
 

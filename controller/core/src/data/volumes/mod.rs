@@ -21,7 +21,7 @@ use pontoon_model::{
 };
 
 use super::commands::StartVolumeTask;
-use super::{rescue, volume_replica, wal_archive};
+use super::{adoption, rescue, volume_replica, wal_archive};
 use crate::level;
 use crate::outcome::Rejected;
 pub use crate::placement::total_memory;
@@ -53,13 +53,16 @@ pub fn schedule(state: &State, app: &AppName) -> SnapshotSchedule {
 
 /// The task that the cluster should start by itself. It runs one snapshot and one move at a time: more would share the bandwidth, and
 /// each app would be stopped for longer. The app that has waited longest is next, so one with slow snapshots cannot starve the others.
-/// Failovers wait for nothing.
+/// Failovers and adoptions wait for nothing.
 pub fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask> {
     if state.holds_apps() {
         return rescue::next_task(state);
     }
     if let Some(row) = state.volumes().find(|row| fails_over(state, row, now)) {
         return Some(StartVolumeTask::new(row.app.clone(), AUTOMATIC));
+    }
+    if let Some(task) = adoption::next_task(state, now) {
+        return Some(task);
     }
     let running = state
         .copies()
@@ -96,6 +99,7 @@ pub fn missing_host<'a>(state: &'a State, app: &AppName) -> Option<&'a HostName>
         }
         VolumeAction::Move { to } => [source, to.as_ref()],
         VolumeAction::Restore { to, .. } => [None, to.as_ref()],
+        VolumeAction::Adopt(adoption) => [None, adoption.to.as_ref()],
         VolumeAction::UseReplica { how: Takeover::Planned, .. } => [source, replica],
         VolumeAction::UseReplica { .. } => [None, replica],
         // Its standby may already be promoted.

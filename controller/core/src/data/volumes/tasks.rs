@@ -163,6 +163,7 @@ impl State {
                     generation: self.check_upgrade(app, version)?,
                 });
             }
+            VolumeAction::Adopt(adoption) => return self.checked_adoption(app, adoption).map(VolumeAction::Adopt),
         }
         Ok(action.clone())
     }
@@ -303,7 +304,8 @@ impl State {
         let is_new = apps.iter().all(|app| self.live_release(app).is_none());
         let Some(name) = volumes.iter().find(|name| !is_new && !self.mounts_volume(app, name)) else { return Ok(()) };
         Err(Rejected::conflict(format!(
-            "the snapshot has the volume {name}, which {app} does not use; add it to [volumes] in its pontoon.toml"
+            "the snapshot has the volume {name}, which {app} does not use; add it to [volumes] in its pontoon.toml, at \
+             the path that it had. For loose-files that is /.pontoon/files"
         )))
     }
 
@@ -330,6 +332,9 @@ impl State {
                 self.check_same_primary(app, &task.action)?;
                 self.halt(app);
             }
+            TaskStep::Found(hosts) => self.note_found(adoption_in(&task)?, hosts),
+            TaskStep::AddVolumes => self.add_adopted_volumes(adoption_in(&task)?)?,
+            TaskStep::Adopted(hosts) => self.finish_adoption(adoption_in(&task)?, hosts),
             TaskStep::Rehearsed(rehearsal) => {
                 self.note_task_result(app, task.id, StepResult::Rehearsed(*rehearsal));
                 self.end_volume_task(app, None);
@@ -368,6 +373,13 @@ impl State {
 
     pub(crate) fn halt(&mut self, app: &AppName) {
         self.change_task(app, |task| task.halted = true);
+        if let Some(adoption) = self.volume_task(app).and_then(|task| adoption_in(task).ok()).cloned() {
+            self.halt_for_adoption(&adoption.app);
+            // Only then may it replace a file that others have open.
+            if adoption.prefer.is_none() {
+                return;
+            }
+        }
         let fails_over =
             self.volume_task(app).is_some_and(|task| matches!(task.action, VolumeAction::UseReplica { .. }));
         // A group stops as one.
@@ -490,8 +502,9 @@ impl State {
         }
         let mut volumes = self.volumes_of(app).map(|row| row.volumes.clone()).unwrap_or_default();
         for name in names {
-            let created_at = old.as_ref().and_then(|row| row.volumes.get(name)).map_or(now, |volume| volume.created_at);
-            volumes.insert(name.clone(), Volume { created_at, generation, has_files: true, postgres });
+            let former = old.as_ref().and_then(|row| row.volumes.get(name));
+            let (created_at, adopted) = former.map_or((now, None), |one| (one.created_at, one.adopted.clone()));
+            volumes.insert(name.clone(), Volume { created_at, generation, has_files: true, postgres, adopted });
         }
         let row = VolumesRow { app: app.clone(), host: to.clone(), volumes };
         let used: Vec<Location> = row.folders().into_values().map(|folder| Location::on(to, folder)).collect();
@@ -543,6 +556,13 @@ impl State {
             copies.ended.push(ended);
             copies.ended.drain(..copies.ended.len().saturating_sub(KEPT_TASKS));
         });
+    }
+}
+
+fn adoption_in(task: &VolumeTask) -> Result<&pontoon_model::Adoption, Rejected> {
+    match &task.action {
+        VolumeAction::Adopt(adoption) => Ok(adoption),
+        _ => Err(Rejected::invalid("this step belongs to an adoption")),
     }
 }
 

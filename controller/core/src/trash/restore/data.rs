@@ -32,6 +32,9 @@ impl State {
                     self.restore_volumes(removed, notes)?;
                 }
             }
+            if let Deleted::Volume(DeletedVolume { volume, .. }) = &deletion.what {
+                rows.releases.values().try_for_each(|release| self.adopt_again(release, volume))?;
+            }
         }
         of_removal.iter().try_for_each(|removed| self.restore_volumes(removed, notes))
     }

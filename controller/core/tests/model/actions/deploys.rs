@@ -6,6 +6,8 @@ use pontoon_core::operations::data_rollback::{Choice, DataRollback};
 use pontoon_core::operations::image_update;
 use pontoon_model::operations::Author;
 
+use pontoon_core::what_if::success::{self, Prospect};
+
 use super::*;
 use crate::model::cluster::person;
 use crate::model::cluster::programs::{Flaw, Program, number_of, volume};
@@ -59,6 +61,41 @@ fn create_and_deploy(cluster: &mut Cluster, dice: &mut Dice, program: Program, h
 pub fn new_app(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
     let has_volume = dice.one_in(4);
     create_and_deploy(cluster, dice, Program::default(), has_volume)
+}
+
+/// `project apply --prune` of a file in which an app with a domain has another name.
+pub fn apply_renamed_app(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let DomainRow { app: old, domain, .. } = DomainRow::clone(dice.recent(cluster.state.edge().domains())?);
+    let (new, project) = (free_name(cluster, dice, &APPS)?, cluster.state.owning_project(&old)?);
+    cluster.settle();
+    let program = Program { flaw: flaw(dice), ..Program::default() };
+    let create = creation(&project, &new, shared_variables(cluster, &project)).into_command::<Command>();
+    cluster.request(format!("apply: {old} becomes {new}"), create);
+    cluster.state.app(&new)?;
+    cluster.send(AwaitDomain { app: new.clone(), domain: domain.clone() });
+    let build = source(cluster, &new, program, false);
+    send(cluster, build);
+
+    let (foreseen, prospect) = success::finish(&cluster.state, &new, cluster.now);
+    let has_power = cluster.state.hosts().all(|host| cluster.agents.contains_key(&host.name));
+    let is_foreseeable = program.flaw.is_none() && !cluster.failing_starts.contains(&new) && has_power;
+    cluster.settle();
+    let is_live = |state: &State| state.live_release(&new).is_some();
+    if is_foreseeable && prospect != Prospect::Unknown && is_live(&foreseen) != is_live(&cluster.state) {
+        cluster.breaks("a dry run foresees whether an app goes live", format!("{new}: {prospect:?}"));
+    }
+
+    let was_served =
+        cluster.state.servos_of(&old).any(|servo| servo.process == ProcessName::web() && servo.status.is_up());
+    cluster.send(MoveDomain { domain: domain.clone(), from: old.clone(), to: new.clone() });
+    let has_moved = cluster.state.edge().domain(&domain).is_some_and(|row| row.app == new);
+    if has_moved && was_served && cluster.state.live_release(&old).is_some() && !is_live(&cluster.state) {
+        cluster.breaks("a domain moves only to an app that is ready", format!("{domain} to {new}"));
+    }
+    if has_moved {
+        cluster.send(DestroyApp { name: old });
+    }
+    Some(())
 }
 
 pub fn new_app_with_volume(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {

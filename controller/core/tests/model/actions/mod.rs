@@ -61,7 +61,7 @@ pub const THEMES: &[Theme] = themes! {
         restore restore_project restore_project prune move_app;
     // Domains.
     create_project new_app create_project new_app move_app => add_domain add_domain add_domain remove_domain move_app
-        remove_app restore new_app move_domain move_domain;
+        remove_app restore new_app move_domain apply_renamed_app apply_renamed_app;
     // The walls between projects.
     create_project create_project new_app new_app => new_app create_database attach add_domain link link move_app
         remove_app remove_app restore restore share_variable set_quota scale roll_back configure_app;
@@ -91,6 +91,10 @@ pub const THEMES: &[Theme] = themes! {
     create_project new_app_with_volume wait_minutes => snapshot restore_snapshot move_volumes import_volume
         remove_volume prune prune purge restore restore remove_app new_app_with_volume change_schedule wait_minutes
         wait_minutes wait_days lock_app lock_project undo_restore store_settings;
+    // Files outside volumes.
+    new_app write_file => write_file write_file write_file write_file adopt_files call_disposable deploy deploy restart
+        roll_back scale drain_host lose_host mend_hosts remove_volume prune remove_app restore fail_next_task preview
+        end_preview deploy_compose wait_days;
     // What the cluster changes unattended.
     deploy_compose new_image_app link => update_image update_image update_image update_image renew_base_image link
         new_app deploy scale fail_next_task change_leader wait_days;

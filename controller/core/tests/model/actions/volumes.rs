@@ -6,6 +6,7 @@ use pontoon_core::operations::steps;
 
 use super::*;
 use crate::model::cluster::person;
+use crate::model::cluster::written::PLACES;
 
 pub fn volume_owner(cluster: &Cluster, dice: &mut Dice) -> Option<AppName> {
     dice.named(cluster.state.volumes().map(|row| row.app.clone()))
@@ -65,4 +66,25 @@ pub fn use_replica(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
 
 pub fn keep_older_volumes(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
     cluster.send(KeepOlderVolumes { app: app_where(cluster, dice, |state, app| state.older_volumes(app).is_some())? })
+}
+
+pub fn write_file(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let place @ (path, is_loose) = dice.of(&PLACES);
+    let volume = if is_loose { Written::LOOSE_FILES } else { path };
+    let lacks_volume = |spec: &&ServoSpec| spec.keeps_files_for.is_some() && !spec.volumes.contains_key(volume);
+    let spec = dice.recent(cluster.containers().map(|(_, spec)| spec).filter(lacks_volume))?.clone();
+    cluster.tell(format!("{} of {} writes {path}", spec.id, spec.app));
+    cluster.write_outside(&spec, place);
+    Some(())
+}
+
+pub fn adopt_files(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let app = app_where(cluster, dice, |state, app| is_live(state, app) && state.service(app).is_none())?;
+    let owner = cluster.state.data_owner(&app).clone();
+    start_task(cluster, owner, VolumeAction::Adopt(Adoption { takes_undecided: true, ..Adoption::automatic(app) }))
+}
+
+pub fn call_disposable(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let (app, id) = (any_app(cluster, dice)?, format!("no_volume:{}", dice.of(&PLACES).0));
+    cluster.send(DismissFinding { app, id, is_dismissed: !dice.one_in(3) })
 }

@@ -111,7 +111,10 @@ impl Cluster {
         }
         let (servo, flaw) = (self.state.servo(spec.id)?.clone(), self.programs.get(spec.bundle).flaw);
         let status = match spec.desired {
-            Desired::Stop => ServoStatus::Gone,
+            Desired::Stop => {
+                self.set_aside(host, spec);
+                ServoStatus::Gone
+            }
             Desired::Drain { .. } => return None,
             Desired::Run if spec.one_off && servo.status != ServoStatus::Placed => return None,
             Desired::Run if spec.one_off => {

@@ -126,6 +126,7 @@ impl Cluster {
     /// What the leader starts by itself. Returns whether there was any.
     pub(super) fn run_schedules(&mut self) -> bool {
         let (state, now) = (self.state.clone(), self.now);
+        self.note_new_copies();
         if let Some(task) = volumes::next_task(&state, now) {
             let _ = self.apply(task);
         }

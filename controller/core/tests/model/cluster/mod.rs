@@ -10,6 +10,7 @@ pub mod services;
 pub mod target;
 mod volume_tasks;
 mod workload;
+pub mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -42,6 +43,7 @@ pub struct Cluster {
     pub disks: disks::Disks,
     /// By URL, also the former ones.
     pub targets: BTreeMap<String, target::Target>,
+    pub outside: written::Outside,
     pub programs: programs::Programs,
     /// The next servo of each of these apps exits at its start.
     pub failing_starts: BTreeSet<AppName>,
@@ -165,6 +167,7 @@ impl Cluster {
     fn round(&mut self) -> bool {
         let before = self.state.index();
         self.now = self.now.plus(ROUND);
+        self.run_checks();
         self.plan();
         // Now and then the leader is quicker than the agents.
         if before.is_multiple_of(2) {
@@ -195,6 +198,7 @@ impl Cluster {
                 continue;
             }
             if pauses == MOST_PAUSES || !self.is_waiting() {
+                oracles::check_at_rest(self);
                 return self.serve_users();
             }
             pauses += 1;

@@ -31,7 +31,7 @@ impl Cluster {
         }
     }
 
-    fn step(&mut self, app: &AppName, step: TaskStep) -> Option<()> {
+    pub(super) fn step(&mut self, app: &AppName, step: TaskStep) -> Option<()> {
         let attempt = self.state.volume_task(app)?.attempt;
         self.apply(AdvanceVolumeTask { app: app.clone(), attempt, step }).ok().map(drop)
     }
@@ -45,11 +45,12 @@ impl Cluster {
                 self.leader.attempts.insert(task.id, Attempt::Begun);
                 self.step(app, TaskStep::Begin)
             }
+            Some(Attempt::Halting { since, .. }) if self.now.since(since) > STOP_TIMEOUT => None,
+            Some(_) if let VolumeAction::Adopt(adoption) = &task.action => self.adopt(app, task, adoption),
             Some(Attempt::Begun) => self.prepare(app, task),
             Some(Attempt::Halting { volumes, .. }) if self.state.volume_users(app).next().is_none() => {
                 self.switch(app, task, volumes)
             }
-            Some(Attempt::Halting { since, .. }) if self.now.since(since) > STOP_TIMEOUT => None,
             Some(Attempt::Halting { .. }) => Some(()),
         }
     }
@@ -80,7 +81,7 @@ impl Cluster {
                 self.archive(app);
             }
             VolumeAction::Import { volume, .. } => volumes = [volume.clone()].into(),
-            VolumeAction::Failover { .. } | VolumeAction::UseReplica { .. } => {}
+            VolumeAction::Failover { .. } | VolumeAction::UseReplica { .. } | VolumeAction::Adopt(_) => {}
         }
         self.leader.attempts.insert(task.id, Attempt::Halting { since: self.now, volumes });
         self.step(app, TaskStep::Halt)

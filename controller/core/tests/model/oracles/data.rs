@@ -175,5 +175,6 @@ pub fn check(cluster: &mut Cluster, state: &State) {
 pub fn note_disaster(cluster: &mut Cluster) {
     cluster.records.data.given_up.extend(0..cluster.disks.writes.len());
     cluster.records.expected.clear();
+    cluster.outside = Default::default();
     cluster.disks.stores.retain(|store, _| !matches!(store, Store::Folder(..)));
 }

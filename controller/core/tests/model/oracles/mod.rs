@@ -10,6 +10,7 @@ mod readiness;
 mod replacing;
 mod rollbacks;
 mod trash;
+mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +21,7 @@ use pontoon_model::operations::Operation;
 pub use replacing::may_replace_data;
 pub use rollbacks::{Chosen, check_data_rollback};
 pub use trash::check_refusal;
+pub use written::{check_at_rest, check_move};
 
 use super::cluster::Cluster;
 
@@ -36,6 +38,7 @@ pub struct Records {
     locks: locks::Locks,
     projects: projects::Decisions,
     trash: trash::Items,
+    adopted: written::Adopted,
     /// Each with its service.
     revoked_passwords: BTreeSet<(Identity, String)>,
 }
@@ -56,7 +59,7 @@ impl Findings {
 
 impl Cluster {
     /// `found` must be the same text for as long as a conflict lasts.
-    fn breaks(&mut self, rule: Rule, found: String) {
+    pub fn breaks(&mut self, rule: Rule, found: String) {
         if self.state.feature_level() < level::RULES {
             self.findings.inherited.insert((rule, found));
         } else if !self.findings.inherited.contains(&(rule, found.clone())) {
@@ -77,6 +80,7 @@ pub fn after_entry(cluster: &mut Cluster, before: &State, commands: &[Command]) 
         trash::after_command(cluster, before, command);
         replacing::after_command(cluster, before, command);
         rollbacks::after_command(cluster, before, command);
+        written::after_command(cluster, before, command);
     }
     locks::check(cluster, before);
 }
@@ -108,4 +112,5 @@ pub fn after_step(cluster: &mut Cluster) {
     data::check(cluster, &state);
     live_data::check(cluster, &state);
     readiness::check(cluster, &state);
+    written::check(cluster, &state);
 }

@@ -43,6 +43,8 @@ fn note_granted_hosts(cluster: &mut Cluster, command: &Command) {
     let app = match command {
         Command::AddDomain(AddDomain { app, near, .. }) if !near.is_empty() => app,
         Command::AddToProject(AddToProject { app, create: false, .. }) => app,
+        // Its project keeps the name, and with it what an admin has allowed.
+        Command::MoveDomain(MoveDomain { to, .. }) => to,
         _ => return,
     };
     let with_standby = cluster.state.standby_of(app).into_iter().chain([app]);

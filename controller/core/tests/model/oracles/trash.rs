@@ -90,6 +90,9 @@ pub fn note_deletions(cluster: &mut Cluster, before: &State) {
         let apps = BTreeMap::from_iter(gone.map(|app| (app.name.clone(), describe(&app.name))));
         let mut names = BTreeSet::from_iter(apps.keys().flat_map(|app| [app, before.data_owner(app)]).cloned());
         names.insert(deletion.what.name().parse().unwrap());
+        if let Deleted::Project(project) = &deletion.what {
+            names.extend(before.project(project).and_then(|row| Some(row.group.as_ref()?.name.clone())));
+        }
         let hosts = names.iter().filter_map(|name| Some(before.volumes_of(name)?.host.clone())).collect();
         let left = data::known(state);
         let stores = data::known(before).into_keys().filter(|store| !left.contains_key(store)).collect();
@@ -172,8 +175,8 @@ pub fn check_refusal(cluster: &mut Cluster, deletion: &Deletion, refusal: &Rejec
             || state.volume_task(name).is_some()
     };
     let has_foreign_data = data::known(state).into_iter().any(|(store, owner)| {
-        item.names.contains(owner)
-            && cluster.disks.stores.get(&store).is_none_or(|content| content.project != item.project)
+        let is_foreign = cluster.disks.stores.get(&store).is_none_or(|content| content.project != item.project);
+        item.names.contains(owner) && (is_foreign || identities.of_owner(state, owner) != item.project)
     });
     let is_elsewhere = |row: &VolumesRow| item.hosts.iter().any(|host| *host != row.host);
     let has_moved = item.names.iter().filter_map(|name| state.volumes_of(name)).any(|row| is_elsewhere(row));

@@ -64,7 +64,7 @@ fn rescue_card(backups: &Backups) -> Markup {
     let list = list.table(&["Part", "State", "Data as of", "Details"], |part| {
         html! {
             th scope="row" { (part.title()) }
-            td { (badge(tone_of(part), &part.state.to_string())) }
+            td { (badge(tone_of(part), part.state.to_string())) }
             td { (time_or(part.data_at.map(|at| at.0), "–")) }
             td.prose { (message(&part.explanation())) }
         }

@@ -14,6 +14,7 @@ pub(super) fn routes() -> Routes {
         ("/apps/{app}/data/failover", post(use_replica)),
         ("/apps/{app}/data/cancel", post(cancel)),
         ("/apps/{app}/data/keep", post(keep)),
+        ("/apps/{app}/data/adopt", post(adopt)),
         ("/apps/{app}/data/remove", post(remove)),
         ("/apps/{app}/data/prune", post(prune)),
     ]
@@ -73,11 +74,15 @@ pub(super) fn draw(data: &AppData, hosts: &[Host], is_database: bool, is_lost: b
                 div.actions {
                     @if !volume.in_use { (remove.ask("Its files are set aside, and the next volume of this name is empty.")) }
                     @else if !is_database && !is_lost { (super::transfer::import_form(app, &volume.name)) }
+                    @if !volume.adopted.is_empty() { (disown(app, volume)) }
                 }
             }
         }
     });
     let moving = html! { @if !data.volumes.is_empty() && !is_lost { (moving.dialog("They are copied while the app runs. It is stopped for the last changes.")) } };
+    let adopt = action(Endpoint::AdoptFiles, app, "adopt", "Keep written files")
+        .ask("What the app has written outside its volumes moves into volumes. It restarts, and stays on one host.");
+    let moving = html! { (moving) @if !is_database && !is_lost && data.apps == [app.clone()] { (adopt) } };
     // For a lost host, it is at the top of the page.
     let failover = (!is_lost).then(|| failover_form(data, hosts)).flatten().unwrap_or_default();
     html! {
@@ -87,6 +92,13 @@ pub(super) fn draw(data: &AppData, hosts: &[Host], is_database: bool, is_lost: b
         }
         @if !data.leftovers.is_empty() { (leftovers(data)) }
     }
+}
+
+fn disown(app: &AppName, volume: &pontoon_api::data::volumes::Volume) -> Markup {
+    let paths = pontoon_model::list_paths(&volume.adopted);
+    let remove = action(Endpoint::RemoveVolume, app, "remove", "Remove").item(&volume.name);
+    remove
+        .ask(format!("The app restarts without {paths}, which is set aside, and no longer keeps what it writes there."))
 }
 
 fn went_back(app: &AppName) -> Markup {
@@ -178,6 +190,11 @@ async fn use_replica(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> 
 async fn cancel(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     form.send(call::cancel_volume_task(&app)).await?;
     done(Tab::Data.of(&app), "Cancelled the task")
+}
+
+async fn adopt(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    form.send(call::adopt_files(&app, &pontoon_api::data::volumes::Adopt::default())).await?;
+    done(Tab::Data.of(&app), "The files are moving into volumes")
 }
 
 async fn keep(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

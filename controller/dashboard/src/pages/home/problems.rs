@@ -56,9 +56,8 @@ fn remedy(problem: &Problem) -> Markup {
         JobFailed | JobMissed => of_app(Tab::Jobs, "Open the jobs"),
         GitSyncFailing | GitDeployFailed => of_app(Tab::Deploy, "Check the repository"),
         VolumeHostLost | VolumeWentBack => of_app(Tab::Data, "Recover"),
-        VolumeFull | VolumeBlocksDrain | ReplicaBehind | ReplicaUnusable | WritesLost | OlderVolumeReplaced => {
-            of_app(Tab::Data, "Open the volumes")
-        }
+        VolumeFull | VolumeBlocksDrain | AdoptionFailed | FilesUndecided | ReplicaBehind | ReplicaUnusable
+        | WritesLost | OlderVolumeReplaced => of_app(Tab::Data, "Open the volumes"),
         SnapshotFailed | SnapshotDamaged | SnapshotMissing | TestRestoreFailed | DumpFailed | WalArchiveFailing
         | WalArchiveGap | DataNotInTarget => of_app(Tab::Data, "Open the snapshots"),
         ServiceNotReady | FailoverImpossible | StandbyBehind | MembersUnreachable | SettingIgnored

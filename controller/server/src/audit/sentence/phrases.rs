@@ -96,6 +96,7 @@ pub(super) fn of(endpoint: Endpoint) -> Option<&'static str> {
              |a snapshot, restore or other task for] the volumes of {app}[, from {.from}][, to the host {.to}]"
         }
         CancelVolumeTask => "cancel the task for the volumes of {app}",
+        AdoptFiles => "move the files that {app} has written into volumes",
         KeepVolumes => "keep the older volumes of {app} instead of their replica",
         PruneVolumes => "delete the unused files[{.snapshots=true} and the snapshots] of {app}",
         Undelete => "restore {deletion} from the trash",

@@ -2,7 +2,7 @@
 
 use pontoon_api::data::volumes::{AppData, RunningTask, Volume};
 use pontoon_core::State;
-use pontoon_core::data::restorable;
+use pontoon_core::data::{adoption, restorable};
 use pontoon_model::{AppName, Copies, Timestamp, VolumeAction, VolumeSnapshot, VolumeTask, VolumesRow};
 use pontoon_proto::ReportedUsage;
 
@@ -22,6 +22,7 @@ pub(crate) fn volumes(state: &State, row: &VolumesRow, usage: &[ReportedUsage]) 
     let volume = |(name, volume): (&String, &pontoon_model::Volume)| {
         let settings = state.releases_with_volumes(&row.app).find_map(|release| release.settings.volumes.get(name));
         let mut snapshots = usable_snapshots(state, &row.app);
+        let adopted = state.releases_with_volumes(&row.app).find_map(|release| release.settings.adopted.get(name));
         Volume {
             app: row.app.clone(),
             name: name.clone(),
@@ -29,6 +30,7 @@ pub(crate) fn volumes(state: &State, row: &VolumesRow, usage: &[ReportedUsage]) 
             created_at: volume.created_at,
             folder: format!("volumes/{}", row.folder(name).unwrap_or_default()),
             in_use: settings.is_some(),
+            adopted: adopted.into_iter().flatten().cloned().collect(),
             used: volume_size(usage, row, name),
             size: settings.and_then(|settings| settings.size()),
             last_snapshot: snapshots.rfind(|one| one.dump_of.is_some() || one.volumes.contains(name)).map(|one| one.at),
@@ -54,7 +56,7 @@ pub(crate) fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData 
         copies.restorable().filter(|range| !has_loss(range.snapshot) || range.until.0 >= range.from.0 + 1000).collect();
     let Copies { snapshots, leftovers, task, mut ended, archive, .. } = copies;
     // Released clients could not read the whole answer.
-    let is_known = |action: &VolumeAction| !matches!(action, VolumeAction::Upgrade { .. });
+    let is_known = |action: &VolumeAction| !matches!(action, VolumeAction::Upgrade { .. } | VolumeAction::Adopt(_));
     ended.retain(|task| is_known(&task.action));
     let task = task.filter(|task| is_known(&task.action));
     let task =
@@ -71,6 +73,7 @@ pub(crate) fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData 
         restorable,
         out_of_reach: restorable::obstacles(state, app),
         went_back: state.older_volumes(app).is_some(),
+        is_restarting: state.apps_of_owner(app).into_iter().any(|app| adoption::is_restarting(state, app)),
         archive_error: archive.error,
         replica: crate::data::volumes::replica::describe(state, app),
         architecture: pontoon_core::data::volumes::data_architecture(state, app).cloned(),

@@ -69,6 +69,7 @@ pub(crate) async fn start(
         action,
         VolumeAction::Import { .. }
             | VolumeAction::Upgrade { .. }
+            | VolumeAction::Adopt(_)
             | VolumeAction::UseReplica { how: Takeover::Automatic, .. }
     ) {
         return Err(ApiError::invalid("only the cluster starts this task"));

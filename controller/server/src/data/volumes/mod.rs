@@ -1,6 +1,7 @@
 //! Snapshots, WAL archives, moves, restores and failovers. The leader streams all data from one host to another, or to the backup target: hosts need
 //! not reach each other, and never get the credentials of the target.
 
+pub(crate) mod adoption;
 mod archive;
 mod attempt;
 mod chunks;
@@ -15,7 +16,6 @@ pub(crate) mod problems;
 mod recovery;
 pub(crate) mod replica;
 mod repository;
-pub(crate) mod set_aside;
 mod streams;
 mod task;
 mod update;

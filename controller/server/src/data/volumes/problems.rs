@@ -270,6 +270,7 @@ mod tests {
             delete_at: None,
             replaced_by_copy_of: None,
             saved_as: None,
+            written: None,
             has_writes_after: Some(Timestamp(number * 60_000 - 30_000)),
         };
         let problem = format!("{:?}", writes_lost(&[leftover(1), leftover(2)], &"shop".parse().unwrap()).unwrap());

@@ -134,13 +134,17 @@ fn has_release_command(case: &Case<'_>) -> bool {
 fn how_to_run_migrations(case: &Case<'_>) -> String {
     let known = case.all_observed().find_map(|observed| observed.migrate_command.as_deref());
     let mut places = case.all_observed().flat_map(|observed| &observed.written);
-    let volume = places.find(|place| place.database.is_some()).map(|place| files::how_to_keep(case, place, known));
+    let volume = places.find(|place| place.database.is_some()).map(|place| files::how_to_keep(case, place));
     let release = case.command(&format!("settings set release={}", quoted(known.unwrap_or("COMMAND"))));
     // A command such as `init-db` may drop the tables first, so it must not run with each release.
     let once = format!("create them with the app's own command: `pontoon exec --app {} -- COMMAND`", case.app.name);
     match (volume, known, case.attached.first()) {
         (Some(volume), Some(_), _) => {
-            format!("The release command creates tables, but those in a file last only in a volume. {volume}")
+            let migrate =
+                if has_release_command(case) { "deploy again".to_owned() } else { format!("add one: {release}") };
+            format!(
+                "A release command creates tables, but those in a file last only in a volume. {volume}. Then {migrate}"
+            )
         }
         (Some(volume), None, _) => format!("Tables in a file last only in a volume. {volume}. Then {once}"),
         (None, _, Some(_)) if has_release_command(case) => {

@@ -13,13 +13,13 @@ use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::apps::findings::{Dismissal, Finding, Findings};
 use pontoon_api::states::FindingCode;
+use pontoon_core::data::adoption;
 use pontoon_core::{State, command, level};
 use pontoon_model::{App, AppName, Deployment, Phase, Release, Servo, ServoStatus, Timestamp};
 use pontoon_proto::ReportedUsage;
 use pontoon_proto::observed::{Observed, Symptom};
 
 use crate::rest::Api;
-use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::params::find_app;
@@ -27,23 +27,24 @@ use crate::sessions::empty_databases::Content;
 
 pub(crate) async fn show(
     Context(api): Context<Api>,
-    caller: Caller,
     Path(app): Path<AppName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<Findings>> {
-    Ok(Json(of_app(&api, &caller, &state, find_app(&state, &app)?).await))
+    Ok(Json(of_app(&api, &state, find_app(&state, &app)?).await))
 }
 
 pub(crate) async fn dismiss(
     Context(api): Context<Api>,
-    caller: Caller,
     key: Key,
     Path(app): Path<AppName>,
     Json(Dismissal { id, dismissed }): Json<Dismissal>,
 ) -> ApiResult<impl IntoResponse> {
     let state = api.cluster.newest_state().await?;
-    let now = of_app(&api, &caller, &state, find_app(&state, &app)?).await;
-    let exists = now.dismissed.contains(&id) || now.findings.iter().any(|finding| finding.id == id);
+    let now = of_app(&api, &state, find_app(&state, &app)?).await;
+    // Files can be called disposable before the app has written them.
+    let is_path = id.strip_prefix(adoption::FINDING).is_some_and(|path| path.starts_with('/'));
+    let is_ahead = is_path && dismissed && state.feature_level() >= level::ADOPTION;
+    let exists = is_ahead || now.dismissed.contains(&id) || now.findings.iter().any(|finding| finding.id == id);
     if !exists && !key.is_answered(&state) {
         let next_step = format!("`pontoon finding list --app {app}` has the ids");
         return Err(ApiError::invalid(format!("{app} has no finding {id:.200}; {next_step}")));
@@ -51,15 +52,14 @@ pub(crate) async fn dismiss(
     api.cluster.change(key, command::DismissFinding { app, id, is_dismissed: dismissed }).await
 }
 
-async fn of_app(api: &Api, caller: &Caller, state: &State, app: &App) -> Findings {
+async fn of_app(api: &Api, state: &State, app: &App) -> Findings {
     // A database prints the errors of its clients.
     if state.service(&app.name).is_some() {
         return Findings::default();
     }
     let attached = databases::attached(api, state, app).await;
     let reports = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
-    let (now, shows_commands) = (api.cluster.feed.now(), caller.can_read_commands(&app.name));
-    Case { state, app, reports: &reports, attached: &attached, now, shows_commands }.findings()
+    Case { state, app, reports: &reports, attached: &attached, now: api.cluster.feed.now() }.findings()
 }
 
 /// All that is known of one app.
@@ -69,8 +69,6 @@ struct Case<'a> {
     reports: &'a [ReportedUsage],
     attached: &'a [databases::Attached<'a>],
     now: Timestamp,
-    /// Whether the reader may see the app's commands.
-    shows_commands: bool,
 }
 
 impl Case<'_> {

@@ -8,7 +8,7 @@ use pontoon_api::states::FindingCode as Code;
 use pontoon_core::state::host_names::default_host;
 use pontoon_core::traffic::certificates;
 use pontoon_kit::shell::quoted;
-use pontoon_proto::observed::{SetAside, Symptom};
+use pontoon_proto::observed::{OTHER_VERSIONS, Symptom};
 
 use super::{Case, databases, finding};
 
@@ -92,7 +92,7 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
         Symptom::FolderRefused { path } => refused_folder(case, path),
         Symptom::RemovedFromNode { name } => missing(Code::MissingModule, "function", name, USE_OLDER_NODE.into()),
         Symptom::OtherVersions { volume } => {
-            let folder = format!("{volume}/{}", SetAside::OTHER_VERSIONS);
+            let folder = format!("{volume}/{OTHER_VERSIONS}");
             let evidence =
                 format!("earlier servos had other versions of some files in {volume}; these are in {folder}");
             let list = format!("`pontoon exec --app {} -- ls -lR {}`", case.app.name, quoted(&folder));

@@ -1,7 +1,6 @@
 use std::time::Duration;
 
-use pontoon_model::{CpuMillis, MemoryBytes, Process, ProcessName, ReleaseSettings};
-use pontoon_proto::observed::{SetAside, Written};
+use pontoon_model::{CpuMillis, MemoryBytes, Process, ProcessName, ReleaseSettings, SetAside, Written};
 use pontoon_proto::{HostUsage, ServoUsage};
 
 use super::databases::Attached;
@@ -14,29 +13,26 @@ struct Scene {
     observed: Observed,
     usage: HostUsage,
     content: Option<Content>,
-    shows_commands: bool,
 }
 
 impl Scene {
     fn new() -> Self {
         let (mut state, now) = cluster("* * * * *");
-        for to in state.feature_level() + 1..=level::FINDINGS {
+        for to in state.feature_level() + 1..=level::ADOPTION {
             apply(&mut state, now, command::RaiseFeatureLevel { to });
         }
         let observed = Observed { since: Some(now), ..Observed::default() };
-        Self { state, now, observed, usage: HostUsage::default(), content: None, shows_commands: true }
+        Self { state, now, observed, usage: HostUsage::default(), content: None }
     }
 
     fn findings(&self) -> Vec<Finding> {
-        let Self { state, now, shows_commands, .. } = self;
+        let Self { state, now, .. } = self;
         let (app, servo, service) =
             (state.apps().next().unwrap(), state.servos().next().unwrap(), "db".parse().unwrap());
         let usage = HostUsage { observed: [(servo.id, self.observed.clone())].into(), ..self.usage.clone() };
         let reports = &[ReportedUsage { host: servo.host.clone(), heard_ms_ago: 0, usage }];
         let attached = self.content.map(|content| Attached { link: "db", service: &service, variable: "URL", content });
-        Case { state, app, reports, attached: attached.as_slice(), now: *now, shows_commands: *shows_commands }
-            .findings()
-            .findings
+        Case { state, app, reports, attached: attached.as_slice(), now: *now }.findings().findings
     }
 
     fn ids(&self) -> String {
@@ -67,22 +63,36 @@ fn a_pool_gets_time_to_connect_unless_the_app_writes_to_a_file_instead() {
 }
 
 #[test]
-fn a_fix_quotes_the_names_of_files_and_shows_no_command_to_a_viewer() {
+fn the_fix_for_any_file_is_an_adoption_which_deploys_nothing() {
     let mut scene = Scene::new();
-    scene.observed.written.push(sqlite("/app/$(a).db"));
-    let start = pontoon_kit::shell::quoted("ln -sf '/data/$(a).db' '/app/$(a).db' && serve");
-    assert!(scene.findings()[0].fix.contains(&format!("start={start}")), "{:?}", scene.findings());
-    scene.shows_commands = false;
-    assert!(!scene.findings()[0].fix.contains("serve"));
+    scene.observed.written = vec![sqlite("/app/$(a).db"), Written { is_loose: false, ..sqlite("/app/usr") }];
+    let app = &scene.state.apps().next().unwrap().name;
+    for Finding { fix, .. } in scene.findings() {
+        assert_eq!(fix.split('`').nth(1), Some(&*format!("pontoon volume adopt --app {app}")), "{fix}");
+    }
+    assert_eq!(scene.ids(), "no_volume:/app/$(a).db no_volume:/app/usr");
 }
 
 #[test]
 fn what_a_former_app_of_the_same_name_has_left_is_not_shown() {
     let mut scene = Scene::new();
-    let own = scene.state.apps().next().unwrap().id;
-    let record = |app, path| SetAside { app, kept: vec![sqlite(path)], lost: 1, ..SetAside::default() };
-    scene.usage.set_aside = vec![record(own, "/a.db"), record(pontoon_model::AppId(own.0 + 1), "/b.db")];
-    assert_eq!(scene.ids(), "no_volume:/a.db files_lost:s0");
+    let (app, host) = (scene.state.apps().next().unwrap().clone(), scene.state.hosts().next().unwrap().name.clone());
+    let record = |app, name| {
+        let (folder, kept) = (format!("{}/{name}", SetAside::PARENT), vec![sqlite(&format!("/{name}.db"))]);
+        SetAside { folder, app, kept, ..SetAside::default() }
+    };
+    scene.usage.set_aside = vec![record(app.id, "a"), record(pontoon_model::AppId(app.id.0 + 1), "b")];
+    let hosts =
+        [(host, pontoon_model::WrittenOnHost { set_aside: scene.usage.set_aside.clone(), ..Default::default() })];
+    let note = command::NoteWrittenFiles {
+        app: app.name.clone(),
+        id: app.id,
+        is_check: false,
+        deployment: None,
+        hosts: hosts.into(),
+    };
+    apply(&mut scene.state, scene.now, note);
+    assert_eq!(scene.ids(), "no_volume:/a.db");
 }
 
 #[test]
@@ -133,15 +143,6 @@ fn links_with_http_are_right_for_an_app_without_https() {
     let mut scene = Scene::new();
     scene.observed.symptoms.insert(Symptom::InsecureUrl { url: "http://shop/a.js".into() });
     assert_eq!(scene.ids(), "");
-}
-
-#[test]
-fn one_command_keeps_all_places_and_copies_scripts() {
-    let mut scene = Scene::new();
-    scene.observed.written = vec![sqlite("/app/config.php"), Written { is_loose: false, ..sqlite("/app/usr") }];
-    let expected = "=/app/usr volume.data=/data start='cp /data/config.php /app/config.php && serve'";
-    let fixes = Vec::from_iter(scene.findings().into_iter().map(|finding| finding.fix));
-    assert!(fixes[0].contains(expected) && fixes[0] == fixes[1], "{fixes:?}");
 }
 
 #[test]

@@ -21,6 +21,8 @@ const SILENT_FOR: Duration = Duration::from_secs(20 * 60);
 const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(60);
 /// The planner has used an empty host by then, if it can.
 const USED_WITHIN: Duration = Duration::from_secs(30);
+/// The state has what the last servo of a host has written by then.
+const FILES_REPORTED_WITHIN: Duration = Duration::from_secs(30);
 /// A machine that was just made may not be in the list yet.
 const LISTED_AFTER: Duration = Duration::from_secs(5 * 60);
 
@@ -29,6 +31,8 @@ const LISTED_AFTER: Duration = Duration::from_secs(5 * 60);
 pub(crate) struct Seen {
     pub(crate) is_up: bool,
     pub(crate) servos: usize,
+    /// Only it has files that servos have written.
+    pub(crate) has_files: bool,
     /// All its servos would fit on other hosts.
     pub(crate) fits_elsewhere: bool,
 }
@@ -222,6 +226,7 @@ impl Memory {
         };
         let was_asked_before =
             self.since.is_some_and(|since| machine.since < since && now.since(since) < ASKED_AGAIN_AFTER);
+        let may_report_files = self.empty.get(name).is_some_and(|since| now.since(*since) < FILES_REPORTED_WITHIN);
         match (machine.stage, found) {
             // Whether an earlier request for it has worked is known from the list only.
             (MachineStage::Wanted, Some(found)) => {
@@ -254,6 +259,11 @@ impl Memory {
             }
             (MachineStage::Joined, Some(_)) if seen.is_none() => note(leave, format!("{name} is no longer a host")),
             (MachineStage::Leaving, _) if is_up && seen.is_some_and(|seen| seen.servos > 0) && age < DRAINS_WITHIN => {
+                vec![]
+            }
+            (MachineStage::Leaving, Some(_))
+                if is_up && (seen.is_some_and(|seen| seen.has_files) || may_report_files) =>
+            {
                 vec![]
             }
             (MachineStage::Leaving, Some(found)) => {

@@ -242,6 +242,7 @@ fn hosts(state: &State, pool: &PoolRow) -> BTreeMap<HostName, Seen> {
         Some(Seen {
             is_up: host.state == HostState::Up,
             servos: state.servos_on(name).count(),
+            has_files: !pontoon_core::data::adoption::apps_with_copies_on(state, name).is_empty(),
             fits_elsewhere: fits_elsewhere(state, host),
         })
     };

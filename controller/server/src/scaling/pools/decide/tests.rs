@@ -21,6 +21,7 @@ struct World {
     joins: bool,
     /// Whether the provider's list is empty, whatever it has.
     forgets: bool,
+    has_files: bool,
     events: Vec<String>,
 }
 
@@ -65,6 +66,7 @@ impl World {
             silent_upto: 0,
             joins: true,
             forgets: false,
+            has_files: false,
             events: vec![],
         }
     }
@@ -78,7 +80,7 @@ impl World {
             let is_drained = !self.pool.staying().any(|machine| machine.name == name);
             let servos = if is_drained { 0 } else { self.servos };
             let is_up = listed.id.parse::<u64>().unwrap() > self.silent_upto;
-            (name, Seen { is_up, servos, fits_elsewhere: !lacks_room || servos == 0 })
+            (name, Seen { is_up, servos, has_files: self.has_files, fits_elsewhere: !lacks_room || servos == 0 })
         });
         let hosts = hosts.collect();
         let listed: Vec<Listed> =
@@ -288,4 +290,16 @@ fn a_new_leader_waits_for_the_machine_that_the_former_one_may_have_asked_for() {
     assert!(world.machines.is_empty());
     world.run(1, false);
     assert_eq!(world.machines.len(), 1);
+}
+
+#[test]
+fn a_machine_stays_while_only_it_has_files_of_an_app() {
+    let mut world = World::new(0, 1);
+    world.run(10, true);
+    world.has_files = true;
+    world.run(120, false);
+    assert_eq!((world.ended, world.machines.len()), (0, 1));
+    world.has_files = false;
+    world.run(2, false);
+    assert_eq!((world.ended, world.machines.len()), (1, 0));
 }
