@@ -1,5 +1,5 @@
 #!/bin/bash
-# Valkey, which speaks the protocol of Redis. It syncs its log of writes every second.
+# Valkey, which speaks the protocol of Redis. A single server syncs its log of writes every second.
 # shellcheck source=../common.sh source-path=SCRIPTDIR
 . ./common.sh
 
@@ -10,6 +10,9 @@ readonly settings=/data/settings.conf
 readonly separator='# Settings of this service:'
 # The settings without which this script, the apps or a standby could not reach the server or its data.
 own='dir|port|bind|requirepass|appendonly|appenddirname|dbfilename|replicaof|slaveof|(primary|master)(user|auth)'
+# Valkey 8 answers WAITAOF before it has synced, unless it syncs every write. So a member does, whatever the settings of
+# the single server were.
+[ -z "${PONTOON_MEMBER:-}" ] || own+='|appendfsync'
 readonly own+='|(replica|slave)-(announce-ip|read-only)|repl-diskless-load|client-output-buffer-limit replica'
 readonly own_users='user (default |pontoon_)'
 # Above it, the server refuses writes. The rest is for the copy that it forks to save its data.
@@ -105,7 +108,7 @@ case $1 in
         # The agent gives a member its role (agent/src/data/replication/valkey), and trusts only files with a timeline.
         if [ -n "${PONTOON_MEMBER:-}" ]; then
             [ -s /data/appendonlydir/appendonly.aof.manifest ] || rm -f /data/timeline
-            save_at_stop serve --appendonly yes --replicaof 127.0.0.1 1
+            save_at_stop serve --appendonly yes --appendfsync "${APPENDFSYNC:-always}" --replicaof 127.0.0.1 1
         else
             rm -f /data/epoch
             save_at_stop serve --appendonly yes

@@ -86,6 +86,7 @@ fn with_pair(create: &[&str], test: impl FnOnce(&mut Cluster) -> Result<()>) -> 
 fn valkey_keeps_the_newer_disk_whichever_member_starts_first() -> Result<()> {
     with_pair(&["valkey", "db", "--stream"], |cluster| {
         let [primary, standby] = until_settled(cluster)?;
+        ensure!(valkey(cluster, "CONFIG GET appendfsync")?.ends_with("always"), "WAITAOF would answer too early");
         valkey(cluster, "SET unsynced kept")?;
         power_off(cluster, [&primary, &standby])?;
         standby.shell("truncate --size 0 appendonlydir/*.incr.aof")?;
