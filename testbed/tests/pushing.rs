@@ -105,6 +105,32 @@ fn a_pushed_commit_is_deployed_or_the_push_is_refused() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn the_first_push_sets_up_an_app_that_was_created_empty() -> Result<()> {
+    let (folder, cluster) = (tempfile::tempdir()?, Cluster::start(Options::process())?);
+    let files = [
+        ("Procfile", "web: echo key ${#SECRET_KEY} >index.html; exec python3 -m http.server $PORT\n"),
+        ("pontoon.toml", "name = \"shop\"\n[build]\nruntime = \"procfile\"\n"),
+        (".env.example", "SECRET_KEY=\n"),
+        ("Gemfile", "gem 'pg'\n"),
+    ];
+    let source = app::write(folder.path(), "shop", &files)?;
+    std::fs::write(folder.path().join(".gitconfig"), CONFIG)?;
+    let repository = Repository { cluster: &cluster, home: folder.path(), source: &source };
+    repository.git(&["init", "--quiet"])?;
+    repository.commit("first")?;
+    cluster.run(&["app", "create", "shop"])?.ok()?;
+    repository.pontoon(&["git", "remote"])?;
+
+    // Hosts without Docker run no databases.
+    let (is_ok, printed) = repository.git(&["push", "pontoon", "main"])?;
+    ensure!(!is_ok && printed.contains("`git push -o no-database` leaves its databases out"), "{printed}");
+    ensure!(!cluster.run(&["env", "list", "--app", "shop"])?.ok()?.contains("SECRET_KEY"));
+    let (is_ok, printed) = repository.git(&["push", "-o", "no-database", "pontoon", "main"])?;
+    ensure!(is_ok && printed.contains("remote: generated SECRET_KEY"), "{printed}");
+    cluster.until_serves("shop.localhost", "key 64")
+}
+
 /// A server for the repositories and archives of the current folder, as GitHub is one. It prints its port.
 const GIT_SERVER: &str = r#"
 import http.server, os, subprocess

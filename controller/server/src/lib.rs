@@ -43,6 +43,7 @@ mod router;
 pub mod scaling;
 mod sealing;
 mod sessions;
+mod setup;
 mod tasks;
 mod traffic;
 mod trust;

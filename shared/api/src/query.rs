@@ -129,6 +129,8 @@ pub struct RemoveControllerQuery {
 pub struct UploadQuery {
     /// Only inspect the source: the app need not exist, and nothing is stored.
     pub dry_run: bool,
+    /// If the app has never been built, also propose what it needs.
+    pub plan: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -138,6 +140,8 @@ pub struct InspectQuery {
     pub start: Option<String>,
     /// The same for its build command.
     pub build: Option<String>,
+    /// An app that exists. The plan then leaves out what that has.
+    pub app: Option<pontoon_model::AppName>,
 }
 
 impl InspectQuery {

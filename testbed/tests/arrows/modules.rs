@@ -17,7 +17,7 @@ const SERVER: &[&[&str]] = &[
     &["machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync", "observability"],
     &["operations"],
     // What wires them.
-    &["dry_run", "peer_service", "router", "node", "fixture"],
+    &["setup", "dry_run", "peer_service", "router", "node", "fixture"],
 ];
 
 /// The modules of `cli`, lowest first.

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use pontoon_api::apps::side_release::SetSideRelease;
-use pontoon_api::query::OutputQuery;
+use pontoon_api::builds::proposal::SetUpApp;
+use pontoon_api::query::{OutputQuery, UploadQuery};
 use pontoon_api::states::BuildState;
 use pontoon_api::{App, AppScale, Build, CreateApp, ErrorCode, PreviewSettings, StartBuild, call};
 use pontoon_model::{AppName, DeploymentId, ProcessName, SettingKey, check_version_name};
@@ -16,7 +17,8 @@ use pontoon_model::{AppName, DeploymentId, ProcessName, SettingKey, check_versio
 use super::canary::{self, CanaryShare};
 use super::origin::{self, Origin};
 use super::staged::Staged;
-use super::{launch, retry, secrets, settings, which_app};
+use super::which_app::{self, Chosen};
+use super::{launch, retry, secrets, settings};
 use crate::args::{AppArg, Format};
 use crate::client::Client;
 use crate::error::{Interrupted, Usage};
@@ -163,6 +165,10 @@ impl DeployArgs {
         self.yes || (!self.take_folder_name && self.packed.is_none() && which_app::can_ask())
     }
 
+    fn is_push(&self) -> bool {
+        self.commit.is_some()
+    }
+
     /// The settings of the side release, with `--preview` or `--canary`.
     fn beside(&self) -> Option<SetSideRelease> {
         let share = match &self.canary {
@@ -222,7 +228,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     let chosen = which_app::choose(client, &args, &manifest).await?;
     let app = chosen.name.clone();
     let secrets = secrets::read(&manifest.secrets, &args.path).await?;
-    let (stored, shows_plan) = (settings::collect(&args.set)?, args.shows_plan());
+    let (mut stored, shows_plan) = (settings::collect(&args.set)?, args.shows_plan());
 
     let mut before = match client.send(call::show_app(&app)).await {
         Err(error) if error.is_not_found() => None,
@@ -239,19 +245,18 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         Some(archive) if shows_plan => launch::agree(client, &args, (&app, before.as_ref()), archive).await?,
         _ => None,
     };
-    if before.is_none() {
-        before = create_app(client, &app, &Progress::start()).await?;
-    }
     if let Some(plan) = &plan {
-        *on_interrupt.borrow_mut() = launch::how_to_continue(&app);
-        which_app::remember(&chosen, output::note)?;
-        launch::set_up(client, &app, plan).await.with_context(|| launch::how_to_continue(&app))?;
+        let own = SetUpApp { create: before.is_none(), settings: std::mem::take(&mut stored), ..SetUpApp::of(&app) };
+        set_up(client, &own.following(plan), &chosen, on_interrupt).await?;
+    } else if before.is_none() {
+        before = create_app(client, &app, &Progress::start()).await?;
     }
 
     let progress = Arc::new(Progress::start());
     let sending = async {
         settings::stage(client, &app, stored).await?;
-        origin::send(client, &app, &origin, &progress).await
+        let query = UploadQuery { plan: args.is_push(), ..UploadQuery::default() };
+        origin::send(client, &app, (&origin, &query), &progress).await
     };
     let source = match sending.await {
         Ok(source) => source,
@@ -265,6 +270,9 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         packed.docker_note(&source.runtime).iter().for_each(|note| progress.line(&output::escaped(note)));
     }
     drop(origin);
+    let done = launch::unasked(client, &app, &source, args.no_database).await;
+    let done = done.context("cannot set up the app; `git push -o no-database` leaves its databases out")?;
+    done.iter().for_each(|line| progress.line(&output::escaped(line)));
     if plan.is_none() {
         which_app::remember(&chosen, |line| progress.line(line))?;
     }
@@ -305,6 +313,24 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         idle_hints(&now, &scaled_on_purpose(before.as_ref(), &manifest)).iter().for_each(|line| output::note(line));
     }
     Ok(app)
+}
+
+async fn set_up(
+    client: &Client,
+    request: &SetUpApp,
+    chosen: &Chosen,
+    on_interrupt: &RefCell<String>,
+) -> anyhow::Result<()> {
+    let app = &request.app;
+    *on_interrupt.borrow_mut() = format!("{app} may have been set up, and is not deployed; the same command continues");
+    let started = launch::send(client, request).await?;
+    *on_interrupt.borrow_mut() = launch::how_to_continue(app);
+    if request.create {
+        note_created(client, app, output::note).await;
+    }
+    which_app::remember(chosen, output::note)?;
+    launch::report(request).iter().for_each(|line| output::note(line));
+    launch::until_attached(client, request, started).await.with_context(|| launch::how_to_continue(app))
 }
 
 pub(super) fn note_compose_file(path: &Path) {
@@ -381,23 +407,28 @@ async fn undo(
 /// Creates the app. Returns the one that somebody else has created meanwhile, if there is one.
 async fn create_app(client: &Client, app: &AppName, progress: &Progress) -> anyhow::Result<Option<App>> {
     match client.send(call::create_app(&CreateApp { name: app.clone(), project: None })).await {
-        Ok(_) => progress.line(&format!("created the app {app}")),
+        Ok(_) => note_created(client, app, |line| progress.line(line)).await,
         Err(error) if error.code() == Some(ErrorCode::Conflict) => {
             return Ok(Some(client.send(call::show_app(app)).await.map_err(|_| error)?));
         }
         Err(error) => return Err(error.into()),
     }
-    if let Some(note) = inherited_data(client, app).await {
-        progress.line(&note);
-    }
     Ok(None)
+}
+
+async fn note_created(client: &Client, app: &AppName, say: impl Fn(&str)) {
+    say(&format!("created the app {app}"));
+    if let Some(note) = inherited_data(client, app).await {
+        say(&note);
+    }
 }
 
 /// Uploads a source that the client has made, and starts its build.
 pub(crate) async fn start_build(client: &Client, app: &AppName, packed: &Packed) -> anyhow::Result<Build> {
     let progress = Arc::new(Progress::start());
     origin::print_report(packed, false, &progress);
-    let source = origin::upload(client, app, packed.file.path(), packed.size, &progress).await?.digest;
+    let upload = call::upload_source(app, &UploadQuery::default());
+    let source = origin::upload(client, upload, packed.file.path(), packed.size, &progress).await?.digest;
     Ok(client.send(call::start_build(app, &StartBuild::of(source))).await?)
 }
 

@@ -1,20 +1,20 @@
-//! The first deploy of an app: shows the plan, asks once, and sets up what the app needs (docs/decisions/0067).
+//! The first deploy of an app: shows the plan, asks once, and has the cluster carry it out (docs/decisions/0067).
 //!
-//! Nothing is undone after a failure. The next plan leaves out what exists, so the same command continues.
+//! The next plan leaves out what exists, so the same command continues after a failure.
 
 use std::path::Path;
 
-use anyhow::{Context as _, bail};
-use pontoon_api::builds::proposal::{Proposal, ProposedDatabase};
+use anyhow::{Context as _, bail, ensure};
+use pontoon_api::builds::proposal::{AppSetUp, Proposal, SetUpApp};
+use pontoon_api::git_sync::ConnectGit;
 use pontoon_api::manifest::Variable;
-use pontoon_api::query::AppQuery;
-use pontoon_api::states::{OperationKind, OperationState};
-use pontoon_api::{App, ChangeEnv, call};
-use pontoon_model::{AppName, OperationId, ProcessName, SettingKey};
-use pontoon_source::{History, Prepared, proposal};
+use pontoon_api::query::{AppQuery, InspectQuery};
+use pontoon_api::{App, ErrorCode, Source, call};
+use pontoon_model::{AppName, ProcessName};
+use pontoon_source::{History, Prepared, listed, proposal};
 
 use super::deploy::DeployArgs;
-use super::{dry_run, settings, which_app};
+use super::{dry_run, which_app};
 use crate::client::Client;
 use crate::{operation, output};
 
@@ -36,13 +36,10 @@ pub(super) async fn agree(
     let Prepared { inspection, detected, .. } = dry_run::prepare(archive, history.clone()).await?;
     let mut plan = proposal::of(&inspection, &detected, &history);
     if args.no_database {
-        (plan.databases, plan.migration, plan.migrating_start) = (Vec::new(), None, None);
+        plan = plan.without_databases();
     }
-    if existing.is_some() && plan.databases.is_empty() && plan.secrets.is_empty() && plan.migrating_start.is_none() {
+    if existing.is_some() && !plan.has_steps() {
         return Ok(None);
-    }
-    for database in &plan.databases {
-        creation_in_progress(client, app, database).await?;
     }
     let name = format!("{app} ({})", if existing.is_some() { "exists, never deployed" } else { "new" });
     let runtime =
@@ -55,8 +52,7 @@ pub(super) async fn agree(
             rows.push(("missing".to_owned(), format!("{name}; nothing is built until you have set it")));
         }
     }
-    let width = rows.iter().map(|(label, _)| label.len()).max().unwrap_or_default();
-    rows.iter().for_each(|(label, text)| output::note(&format!("  {label:width$}  {}", output::escaped(text))));
+    show(&rows);
     // A name that was typed may be a misspelling of an app that exists.
     let default = existing.is_some() || args.app.app.is_none();
     if !args.yes && !which_app::confirm("Set this up and deploy?", default)? {
@@ -65,15 +61,24 @@ pub(super) async fn agree(
     Ok(Some(plan))
 }
 
+fn show(rows: &[(String, String)]) {
+    let width = rows.iter().map(|(label, _)| label.len()).max().unwrap_or_default();
+    rows.iter().for_each(|(label, text)| output::note(&format!("  {label:width$}  {}", output::escaped(text))));
+}
+
+async fn was_built(client: &Client, app: &App) -> anyhow::Result<bool> {
+    Ok(app.newest.is_some() || !client.send(call::list_builds(&AppQuery::of(&app.name))).await?.is_empty())
+}
+
 async fn history(client: &Client, app: &AppName, existing: Option<&App>) -> anyhow::Result<Option<History>> {
     let mut history = History { app: Some(app.clone()), ..History::default() };
     if let Some(row) = existing {
-        if row.newest.is_some() || !client.send(call::list_builds(&AppQuery::of(app))).await?.is_empty() {
+        if was_built(client, row).await? {
             return Ok(None);
         }
         history.variables = match client.send(call::show_env(app)).await {
             // A token that may only deploy could not set anything up either.
-            Err(error) if error.code() == Some(pontoon_api::ErrorCode::Forbidden) => return Ok(None),
+            Err(error) if error.code() == Some(ErrorCode::Forbidden) => return Ok(None),
             env => env?.into_keys().collect(),
         };
         history.memory = row.scale.get(&ProcessName::web()).map(|scale| scale.memory);
@@ -89,72 +94,112 @@ async fn history(client: &Client, app: &AppName, existing: Option<&App>) -> anyh
     Ok(Some(history))
 }
 
-/// The operation of an earlier attempt. A database that merely has the name is refused: it may hold anybody's data.
-async fn creation_in_progress(
+/// What the user has said about the plan of `git connect`.
+#[derive(Clone, Copy)]
+pub(super) struct Consent {
+    pub(super) yes: bool,
+    pub(super) no_database: bool,
+}
+
+/// Before a repository is connected, which starts the first build. Scripts get no plan, unless they ask for it.
+pub(super) async fn for_repository(
     client: &Client,
     app: &AppName,
-    database: &ProposedDatabase,
-) -> anyhow::Result<Option<OperationId>> {
-    let name = database.name(app)?;
-    if client.send(call::list_apps()).await?.iter().all(|other| other.name != name) {
-        return Ok(None);
-    }
-    let operations = client.send(call::list_operations(&AppQuery::of(&name))).await?;
-    match operations.iter().find(|one| one.kind == OperationKind::CreateService && one.state == OperationState::Running)
-    {
-        Some(running) => Ok(Some(running.id)),
-        None => bail!(
-            "{name} exists already, and is not attached to {app}. Choose another name with --app. Or, to use its data, \
-             run `pontoon app create {app}` if necessary, then `pontoon db attach {name} --as {} --app {app}`, and \
-             deploy again",
-            database.variable
-        ),
-    }
-}
-
-/// Gives an existing app what its plan has. Each step says what it has made.
-pub(super) async fn set_up(client: &Client, app: &AppName, plan: &Proposal) -> anyhow::Result<()> {
-    if !plan.secrets.is_empty() {
-        let change = ChangeEnv { set: proposal::generate_secrets(plan), unset: Vec::new(), stage: true };
-        client.send(call::change_env(app, &change)).await?;
-        output::note(&format!("generated {}", pontoon_source::listed(&Vec::from_iter(plan.secrets.keys()))));
-    }
-    if let Some(command) = &plan.migrating_start {
-        settings::stage(client, app, [(SettingKey::Start, command.clone())].into()).await?;
-        output::note(&format!("stored the start command; `pontoon settings unset start --app {app}` removes it"));
-    }
-    // Before the database, without which a second attempt would not propose it again.
-    if let Some(command) = &plan.migration
-        && plan.has_stored_settings
-    {
-        settings::stage(client, app, [(SettingKey::Release, command.clone())].into()).await?;
-        output::note(&format!("stored the release command; `pontoon settings unset release --app {app}` removes it"));
-    }
-    for database in &plan.databases {
-        let name = database.name(app)?;
-        let failure = || format!("cannot set up {name}; if the app does not need it, add --no-database");
-        attach(client, app, database).await.with_context(failure)?;
-        output::note(&format!("created {name}, and attached it as {}", database.variable));
-    }
-    Ok(())
-}
-
-async fn attach(client: &Client, app: &AppName, database: &ProposedDatabase) -> anyhow::Result<()> {
-    let is_attached =
-        async || anyhow::Ok(client.send(call::show_env(app).linearizable()).await?.contains_key(&database.variable));
-    // An earlier attempt may have finished while the question was open.
-    if is_attached().await? {
+    repository: &ConnectGit,
+    consent: Consent,
+) -> anyhow::Result<()> {
+    if !consent.yes && !which_app::can_ask() {
         return Ok(());
     }
-    let id = match creation_in_progress(client, app, database).await? {
-        Some(id) => id,
-        None => {
-            let answer = client.send(call::create_service(&proposal::creation(database, app)?)).await;
-            operation::started(operation::accepted(client, answer).await?.operation)?
+    match client.send(call::show_app(app)).await {
+        Ok(row) if !was_built(client, &row).await? => {}
+        // It may be a project.
+        Err(error) if !error.is_not_found() => return Err(error.into()),
+        _ => return Ok(()),
+    }
+    let query = InspectQuery { app: Some(app.clone()), ..InspectQuery::default() };
+    let proposed = match client.send(call::inspect_git(&query, repository)).await {
+        Ok(source) => source.proposal,
+        Err(error) if error.code().is_none() => return Err(error.into()),
+        Err(refusal) => {
+            output::note(&format!("{app} gets no plan: {refusal}"));
+            None
         }
     };
-    operation::until_done(client, id).await?;
-    anyhow::ensure!(is_attached().await?, "somebody else has created it, and not for {app}");
+    let chosen = proposed.map(|plan| if consent.no_database { plan.without_databases() } else { plan });
+    let Some(plan) = chosen.filter(Proposal::has_steps) else { return Ok(()) };
+    show(&proposal::describe(&plan, app)?);
+    if !consent.yes && !which_app::confirm("Set this up and deploy?", true)? {
+        bail!("nothing was changed; --no-database changes the plan");
+    }
+    let request = SetUpApp::of(app).following(&plan);
+    let started = send(client, &request).await?;
+    report(&request).iter().for_each(|line| output::note(line));
+    until_attached(client, &request, started).await.with_context(|| how_to_continue(app))
+}
+
+/// For a push and for MCP, which cannot ask. Returns what was done, or why not. The build waits for the databases.
+pub(crate) async fn unasked(
+    client: &Client,
+    app: &AppName,
+    source: &Source,
+    no_database: bool,
+) -> anyhow::Result<Vec<String>> {
+    let Some(plan) = source.proposal.clone().filter(|plan| plan.has_stored_settings) else { return Ok(Vec::new()) };
+    let plan = if no_database { plan.without_databases() } else { plan };
+    if !plan.has_steps() {
+        return Ok(Vec::new());
+    }
+    let request = SetUpApp::of(app).following(&plan);
+    match client.send(call::set_up_app(&request)).await {
+        Ok(_) => {}
+        // Such a token has always been enough to deploy.
+        Err(error) if error.code() == Some(ErrorCode::Forbidden) => {
+            let variables = plan.databases.iter().map(|one| &one.variable).chain(plan.secrets.keys());
+            let needs = match Vec::from_iter(variables) {
+                names if names.is_empty() => "its migrations".to_owned(),
+                names => listed(&names),
+            };
+            return Ok(vec![format!("warning: {app} is deployed without {needs}: {error}")]);
+        }
+        Err(error) => return Err(error.into()),
+    }
+    let mut lines = report(&request);
+    for one in &plan.databases {
+        lines.push(format!("creating {} for {}, as {}", one.name(app)?, one.variable, one.because));
+    }
+    Ok(lines)
+}
+
+pub(super) async fn send(client: &Client, request: &SetUpApp) -> anyhow::Result<AppSetUp> {
+    match client.send(call::set_up_app(request)).await {
+        Err(error) if error.code().is_some() && !request.databases.is_empty() => {
+            Err(error).context("cannot carry out the plan; --no-database leaves its databases out")
+        }
+        answer => Ok(answer?),
+    }
+}
+
+/// What a request has done at once.
+pub(super) fn report(SetUpApp { app, secrets, settings, .. }: &SetUpApp) -> Vec<String> {
+    let generated = (!secrets.is_empty()).then(|| format!("generated {}", listed(&Vec::from_iter(secrets.keys()))));
+    let stored = |key| format!("stored the setting {key}; `pontoon settings unset {key} --app {app}` removes it");
+    generated.into_iter().chain(settings.keys().map(stored)).collect()
+}
+
+pub(super) async fn until_attached(client: &Client, request: &SetUpApp, started: AppSetUp) -> anyhow::Result<()> {
+    for database in &request.databases {
+        let (name, variable) = (database.name(&request.app)?, &database.variable);
+        let failure = || format!("cannot set up {name}; if the app does not need it, add --no-database");
+        if let Some(operation) = started.databases.get(&name) {
+            operation::until_done(client, *operation).await.with_context(failure)?;
+        }
+        let variables = client.send(call::show_env(&request.app).linearizable()).await?;
+        ensure!(variables.contains_key(variable), "{}; `pontoon operation list` says why", failure());
+        if started.databases.contains_key(&name) {
+            output::note(&format!("created {name}, and attached it as {variable}"));
+        }
+    }
     Ok(())
 }
 

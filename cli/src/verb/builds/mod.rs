@@ -11,7 +11,7 @@ mod dry_run;
 pub(crate) mod git;
 mod images;
 mod import;
-mod launch;
+pub(crate) mod launch;
 mod origin;
 pub(crate) mod project;
 mod registry;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::query::UploadQuery;
-use pontoon_api::{DownloadSource, Source, call};
+use pontoon_api::{Call, DownloadSource, Source, call};
 use pontoon_model::{AppName, ProcessName};
 use pontoon_source::packed::secret_warning;
 
@@ -94,12 +94,13 @@ pub(super) fn length_of(archive: &Path) -> anyhow::Result<u64> {
 pub(super) async fn send(
     client: &Client,
     app: &AppName,
-    origin: &Origin,
+    (origin, query): (&Origin, &UploadQuery),
     progress: &Arc<Progress>,
 ) -> anyhow::Result<Source> {
+    let call = call::upload_source(app, query);
     match origin {
-        Origin::Packed(packed) => upload(client, app, packed.file.path(), packed.size, progress).await,
-        Origin::File(path, size) => upload(client, app, path, *size, progress).await,
+        Origin::Packed(packed) => upload(client, call, packed.file.path(), packed.size, progress).await,
+        Origin::File(path, size) => upload(client, call, path, *size, progress).await,
         Origin::Url(url) => {
             progress.now("a controller is downloading the archive");
             Ok(client.send(call::download_source(app, &DownloadSource { url: url.to_owned() })).await?)
@@ -109,15 +110,13 @@ pub(super) async fn send(
 
 pub(super) async fn upload(
     client: &Client,
-    app: &AppName,
+    call: Call<Source>,
     archive: &Path,
     total: u64,
     progress: &Arc<Progress>,
 ) -> anyhow::Result<Source> {
     progress.now(&format!("uploading {}", size(total)));
-    Ok(client
-        .upload(call::upload_source(app, &UploadQuery::default()), archive, total, reporter(progress, total))
-        .await?)
+    Ok(client.upload(call, archive, total, reporter(progress, total)).await?)
 }
 
 pub(super) fn reporter(progress: &Arc<Progress>, total: u64) -> OnSent {

@@ -30,8 +30,8 @@ use tools::{Call, Effect};
 
 const INSTRUCTIONS: &str = "Pontoon builds the app in a folder and runs it. Call deploy, then wait with its id until \
     the state is live or failed. A failure has its reason, the last output and findings with their fixes. A web app \
-    must listen on 0.0.0.0:$PORT, and files outside a volume are lost at each deploy. Ask the person to create apps, \
-    variables, databases and domains.";
+    must listen on 0.0.0.0:$PORT, and keep its files in a volume. A first deploy creates the databases and secrets \
+    that the source needs. Ask the person to create apps, domains, other variables and later databases.";
 
 struct Server(Rc<Client>);
 

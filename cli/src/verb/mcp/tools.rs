@@ -19,7 +19,7 @@ use serde_json::{Map, Value, json};
 use super::answer::{Secrets, marked};
 use crate::client::Client;
 use crate::manifest::{self, Manifest};
-use crate::verb::builds::unattended;
+use crate::verb::builds::{launch, unattended};
 use crate::verb::projects::{self, FileArgs};
 use crate::wait;
 
@@ -54,11 +54,14 @@ pub(super) enum Call {
         /// Another project than the file names, such as shop-staging.
         project: Option<ProjectName>,
     },
-    /// Uploads a folder, and starts to build and deploy it. Returns an id for wait. The app must exist.
+    /// Uploads a folder, and starts to build and deploy it. Returns an id for wait. The app must exist. With its first
+    /// deploy it gets the databases and secrets that its source needs.
     Deploy {
         app: AppName,
         /// In the directory in which this server was started; that directory by default.
         folder: Option<PathBuf>,
+        /// True if a first deploy must create no database.
+        no_database: Option<bool>,
     },
     /// Waits for a deploy, restart or rollback. The state is live, failed, or running: then call it again.
     Wait {
@@ -113,7 +116,9 @@ impl Call {
             Self::Status {} => return status(client).await,
             Self::Apps {} => return apps(client).await,
             Self::Plan { file, project } => return plan(client, file, project).await,
-            Self::Deploy { app, folder } => return deploy(client, &app, folder).await,
+            Self::Deploy { app, folder, no_database } => {
+                return deploy(client, &app, folder, no_database == Some(true)).await;
+            }
             Self::Restart { app } => return started(client.send(call::restart(&app)).await?),
             Self::Rollback { app, to } => {
                 let request = Rollback { to: to.map(ReleaseNumber), keep_env: true };
@@ -187,7 +192,7 @@ async fn plan(client: &Client, file: Option<PathBuf>, project: Option<ProjectNam
     Ok(serde_json::to_value(projects::plan(client, &args, &|path| within_directory(path).map(drop)).await?)?)
 }
 
-async fn deploy(client: &Client, app: &AppName, folder: Option<PathBuf>) -> anyhow::Result<Value> {
+async fn deploy(client: &Client, app: &AppName, folder: Option<PathBuf>, no_database: bool) -> anyhow::Result<Value> {
     let folder = within_directory(&folder.unwrap_or_else(|| ".".into()))?;
     let manifest = Manifest::load_whole(&folder.join(manifest::FILE))?.unwrap_or_default();
     client.send(call::show_app(app)).await?;
@@ -195,10 +200,11 @@ async fn deploy(client: &Client, app: &AppName, folder: Option<PathBuf>) -> anyh
     ensure!(!is_database, "{app} is a database, and this would replace its server; ask the person to change it");
     let secrets = Secrets::of(client, app).await?;
     let packed = unattended::pack(&folder, None).await?;
-    let upload = call::upload_source(app, &UploadQuery::default());
+    let upload = call::upload_source(app, &UploadQuery { plan: true, ..UploadQuery::default() });
     let source = client.upload(upload, packed.file.path(), packed.size, Arc::new(drop)).await?;
+    let set_up = launch::unasked(client, app, &source, no_database).await?;
     let build = client.send(call::start_build(app, &StartBuild::of(source.digest))).await?;
-    let mut notes = [source.notes, packed.warnings].concat();
+    let mut notes = [set_up, source.notes, packed.warnings].concat();
     notes.extend(packed.secrets.iter().map(|path| secret_warning(path)));
     if !manifest.secrets.is_empty() {
         notes.push("the commands under [secrets] were not run; a person's `pontoon deploy` sets those".to_owned());

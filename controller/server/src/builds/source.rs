@@ -14,6 +14,7 @@ use pontoon_api::query::{InspectQuery, UploadQuery};
 use pontoon_api::{DownloadSource, ErrorCode, Source};
 use pontoon_core::command::NoteUpload;
 use pontoon_core::{State, level};
+use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, ProcessName};
 use pontoon_model::{CollectMap, Digest};
 use pontoon_source::{Detected, History, Inspection, Prepared, proposal};
@@ -40,14 +41,14 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) async fn upload(
     Context(api): Context<Api>,
     Path(app): Path<AppName>,
-    Query(UploadQuery { dry_run }): Query<UploadQuery>,
+    Query(query): Query<UploadQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Json<Source>> {
-    let allowed = if dry_run { Ok(()) } else { find_app(&api.cluster.feed.snapshot(), &app).map(drop) };
+    let allowed = if query.dry_run { Ok(()) } else { find_app(&api.cluster.feed.snapshot(), &app).map(drop) };
     let (_permit, incoming) = receive(&api, allowed, &headers, body).await?;
-    let source = accept(&api, &app, dry_run, incoming).await?;
-    if !dry_run {
+    let source = accept_with(&api, history(&api.cluster.feed.snapshot(), &app), &query, incoming).await?;
+    if !query.dry_run {
         note_upload(&api, app, &source).await?;
     }
     Ok(Json(source))
@@ -55,12 +56,13 @@ pub(crate) async fn upload(
 
 pub(crate) async fn inspect(
     Context(api): Context<Api>,
+    caller: Caller,
     Query(query): Query<InspectQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Json<Source>> {
     let (_permit, incoming) = receive(&api, Ok(()), &headers, body).await?;
-    for_new_app(&api, &query, incoming).await.map(Json)
+    for_new_app(&api, &caller, &query, incoming).await.map(Json)
 }
 
 /// Writes an upload to a file, if it is `allowed`.
@@ -104,7 +106,7 @@ pub(crate) async fn download(
     while let Some(bytes) = download.next().await? {
         incoming.write(&bytes).await?;
     }
-    let source = accept(&api, &app, false, incoming).await?;
+    let source = accept(&api, &app, incoming).await?;
     note_upload(&api, app, &source).await?;
     Ok(Json(source))
 }
@@ -134,19 +136,31 @@ pub(crate) fn permit(api: &Api) -> ApiResult<SemaphorePermit<'_>> {
     permit.map_err(|_| ApiError::busy("this controller is receiving too many uploads; try again soon"))
 }
 
-/// Inspects a received source, and stores it unless this is a dry run.
-pub(crate) async fn accept(api: &Api, app: &AppName, dry_run: bool, incoming: Incoming) -> ApiResult<Source> {
-    accept_with(api, history(&api.cluster.feed.snapshot(), app), dry_run, incoming).await
+/// Inspects a received source, and stores it.
+pub(crate) async fn accept(api: &Api, app: &AppName, incoming: Incoming) -> ApiResult<Source> {
+    accept_with(api, history(&api.cluster.feed.snapshot(), app), &UploadQuery::default(), incoming).await
 }
 
 /// Only inspects it.
-pub(crate) async fn for_new_app(api: &Api, query: &InspectQuery, incoming: Incoming) -> ApiResult<Source> {
-    let stored = query.settings();
-    pontoon_model::check_stored_settings(&stored).map_err(ApiError::invalid)?;
-    accept_with(api, History { stored, ..api.cluster.feed.look(history_of_new_app) }, true, incoming).await
+pub(crate) async fn for_new_app(
+    api: &Api,
+    caller: &Caller,
+    query: &InspectQuery,
+    incoming: Incoming,
+) -> ApiResult<Source> {
+    let state = api.cluster.feed.snapshot();
+    let mut known = history_of_new_app(&state);
+    if let Some(app) = &query.app {
+        caller.check_access(&state, app, Role::Developer)?;
+        known = history(&state, app);
+    }
+    known.stored.extend(query.settings());
+    pontoon_model::check_stored_settings(&known.stored).map_err(ApiError::invalid)?;
+    accept_with(api, known, &UploadQuery { dry_run: true, plan: true }, incoming).await
 }
 
-async fn accept_with(api: &Api, history: History, dry_run: bool, mut incoming: Incoming) -> ApiResult<Source> {
+async fn accept_with(api: &Api, history: History, query: &UploadQuery, mut incoming: Incoming) -> ApiResult<Source> {
+    let UploadQuery { dry_run, plan } = *query;
     let path = incoming.flushed().await?.to_owned();
     let state = api.cluster.feed.snapshot();
     let app = history.app.as_ref();
@@ -172,11 +186,14 @@ async fn accept_with(api: &Api, history: History, dry_run: bool, mut incoming: I
         notes
             .extend(UnkeptFiles::warning(&unkept_files(api, &state).await, app).map(|text| format!("warning: {text}")));
     }
-    let (files, proposal) = (inspection.files, app.is_none().then(|| proposal::of(&inspection, &detected, &history)));
+    let was_built = app.is_some_and(|app| state.releases(app).next().is_some() || state.newest_build(app).is_some());
+    let proposal = (plan && !was_built).then(|| proposal::of(&inspection, &detected, &history));
+    let files = inspection.files;
     let of_source = match &proposal {
         Some(proposal) if !proposal.secrets.is_empty() => {
             // No note should ask for a secret that the plan generates.
-            let planned = History { variables: proposal.secrets.keys().cloned().collect(), ..history.clone() };
+            let mut planned = history.clone();
+            planned.variables.extend(proposal.secrets.keys().cloned());
             on_worker(move || Ok(pontoon_source::detect(&inspection, &planned)?.notes)).await?
         }
         _ => detected.notes.clone(),

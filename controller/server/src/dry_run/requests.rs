@@ -186,7 +186,7 @@ impl Requests {
 
     async fn deploy(&self, app: &AppName, archive: Incoming) -> ApiResult<()> {
         let api = &self.scratch.api;
-        let digest = source::accept(api, app, false, archive).await?.digest;
+        let digest = source::accept(api, app, archive).await?.digest;
         let started = Builder::of(api).start(&self.caller, self.key(), app, StartBuild::of(digest)).await;
         // The disk then needs room for one source, not for all.
         api.store.remove(&digest)?;

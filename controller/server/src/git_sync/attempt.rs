@@ -173,7 +173,7 @@ impl Watcher {
         }
         let api = &self.connection.api;
         let packed = self.checkout.pack(&attempt.commit.id, &self.connection.row()?.source, trusted).await?;
-        let source = source::accept(api, app, false, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
+        let source = source::accept(api, app, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
         let secrets = packed.secrets.iter().map(|path| secret_warning(path));
         let notes: Vec<_> = source
             .notes

@@ -123,6 +123,7 @@ pub(crate) async fn connect(
 
 pub(crate) async fn inspect(
     Context(sync): Context<GitSync>,
+    caller: Caller,
     Query(query): Query<InspectQuery>,
     Json(body): Json<ConnectGit>,
 ) -> ApiResult<Json<Source>> {
@@ -136,7 +137,8 @@ pub(crate) async fn inspect(
     checkout.fetch(&[(&format!("refs/heads/{branch}"), FETCHED)], 1).await?;
     let commit = checkout.inspect(|repository, _| repository.describe(FETCHED)).await?;
     let packed = checkout.pack(&commit.id, &source, true).await?;
-    let mut found = source::for_new_app(api, &query, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
+    let mut found =
+        source::for_new_app(api, &caller, &query, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
     found.notes.extend(packed.warnings);
     Ok(Json(found))
 }

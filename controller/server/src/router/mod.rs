@@ -206,6 +206,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::ListLinks => route(endpoint, data::links::list),
         Endpoint::ChangeLinks => route(endpoint, data::links::change),
         Endpoint::ListServices => route(endpoint, data::services::handlers::list),
+        Endpoint::SetUpApp => route(endpoint, crate::setup::run),
         Endpoint::CreateService => route(endpoint, data::services::handlers::create),
         Endpoint::SetReplicas => route(endpoint, data::replication::set_replicas),
         Endpoint::ForceFailover => route(endpoint, data::replication::force),

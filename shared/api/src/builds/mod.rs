@@ -106,7 +106,7 @@ pub struct Source {
     /// The variables that the app must get before this can be built.
     #[serde(default)]
     pub missing_variables: Vec<MissingVariable>,
-    /// Only for a new app.
+    /// Only from an inspection, or an upload with `plan`, and only for an app that has never been built.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proposal: Option<proposal::Proposal>,
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use pontoon_model::{AppName, MemoryBytes, Setting, SettingKey};
+use pontoon_model::{AppName, Link, MemoryBytes, OperationId, ProjectName, Setting, SettingKey, StoredSettings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The plan for a new app. Its client creates the databases and secrets, and stores the commands.
+/// The plan for an app that has never been built. `POST /v1/setups` carries it out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Proposal {
     pub settings: BTreeMap<SettingKey, Setting>,
@@ -43,6 +43,78 @@ pub struct ProposedDatabase {
 pub enum SecretFormat {
     Hex,
     Laravel,
+}
+
+/// What an app gets before its build. It has no `Debug`, since variables are secrets.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetUpApp {
+    pub app: AppName,
+    /// Creates the app, which must not exist then.
+    #[serde(default)]
+    pub create: bool,
+    /// For `create`, as in `POST /v1/apps`.
+    #[serde(default)]
+    pub project: Option<ProjectName>,
+    #[serde(default)]
+    pub variables: BTreeMap<String, String>,
+    /// The variables that get a random value, unless they have one.
+    #[serde(default)]
+    pub secrets: BTreeMap<String, SecretFormat>,
+    /// To services that exist, by internal name.
+    #[serde(default)]
+    pub links: BTreeMap<String, Link>,
+    #[serde(default)]
+    pub settings: StoredSettings,
+    /// At most 20. One is left out if the app has its variable, or is about to get it.
+    #[serde(default)]
+    pub databases: Vec<ProposedDatabase>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AppSetUp {
+    /// The operations that create and attach its databases, by their names. A first build waits for them.
+    pub databases: BTreeMap<AppName, OperationId>,
+}
+
+impl SetUpApp {
+    pub const MOST_DATABASES: usize = 20;
+
+    /// It changes nothing yet.
+    pub fn of(app: &AppName) -> Self {
+        Self {
+            app: app.clone(),
+            create: false,
+            project: None,
+            variables: BTreeMap::new(),
+            secrets: BTreeMap::new(),
+            links: BTreeMap::new(),
+            settings: StoredSettings::new(),
+            databases: Vec::new(),
+        }
+    }
+
+    /// Adds what a plan has. Settings that it has already stay.
+    pub fn following(mut self, plan: &Proposal) -> Self {
+        let release = plan.migration.clone().filter(|_| plan.has_stored_settings);
+        let commands = [(SettingKey::Start, plan.migrating_start.clone()), (SettingKey::Release, release)];
+        for (key, command) in commands.into_iter().filter_map(|(key, command)| Some((key, command?))) {
+            self.settings.entry(key).or_insert(command);
+        }
+        Self { secrets: plan.secrets.clone(), databases: plan.databases.clone(), ..self }
+    }
+}
+
+impl Proposal {
+    /// Also without the migrations, which may be meant for a database that the app gets later.
+    pub fn without_databases(self) -> Self {
+        Self { databases: Vec::new(), migration: None, migrating_start: None, ..self }
+    }
+
+    /// Whether carrying it out would change anything.
+    pub fn has_steps(&self) -> bool {
+        !self.databases.is_empty() || !self.secrets.is_empty() || self.migrating_start.is_some()
+    }
 }
 
 impl ProposedDatabase {

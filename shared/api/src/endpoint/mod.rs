@@ -29,6 +29,7 @@ use crate::apps::findings::{Dismissal, Findings};
 use crate::apps::releases::{DataRollback, Deployment, Release, RollBackWithData, Rollback};
 use crate::apps::servos::{RunOneOff, Servo};
 use crate::apps::{App, ChangeEnv, ChangeLabels, CreateApp, LabelItem, Lock, Protection, SetScale, jobs, side_release};
+use crate::builds::proposal::{AppSetUp, SetUpApp};
 use crate::builds::settings::{AppSettings, ChangeSettings, SettingsChanged};
 use crate::builds::{Build, DownloadSource, Source, StartBuild};
 use crate::changed::{Changed, ItemChanged};
@@ -140,6 +141,10 @@ generate::endpoints! {
         /// Has the controller download a source from a URL.
         DownloadSource: POST "/v1/apps/{app}/source/download", DeployApp,
             download_source(app: &AppName), body DownloadSource => Source;
+        /// Gives an app what its next build needs: the app itself, variables, secrets, stored settings and databases.
+        /// Each part needs the rights of its own endpoint. If one would be refused, nothing is changed.
+        SetUpApp: POST "/v1/setups", OwnApps,
+            set_up_app(), body SetUpApp => AppSetUp;
         /// Builds a source and deploys the result: as the live release, or with `beside` as a preview or canary. Poll the
         /// build until it names its deployment, then poll that.
         StartBuild: POST "/v1/apps/{app}/builds", DeployApp,

@@ -1,4 +1,4 @@
-//! The plan for a new app, which the CLI and the dashboard show and carry out (decision 0067).
+//! The plan for a new app, which clients show and a controller carries out (decision 0067).
 //!
 //! It follows from declared files only: lists of dependencies, the manifest, and `.env.example`.
 
@@ -8,9 +8,8 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use data_encoding::{BASE64, HEXLOWER};
 use pontoon_api::builds::proposal::{Proposal, ProposedDatabase, SecretFormat};
-use pontoon_api::data::services::{AttachTo, CreateService, Kind};
+use pontoon_api::data::services::Kind;
 use pontoon_api::manifest::{Variable, default_size, initial_scale};
 use pontoon_model::{AppName, InvalidName, Language, Release, SettingKey, SettingOrigin, Size};
 
@@ -244,25 +243,6 @@ impl NewApp<'_> {
             of_packages.map(|(_, name, format)| (name, format)).chain(of_example.map(|name| (name, SecretFormat::Hex)));
         all.filter(|(name, _)| !has_value(name)).map(|(name, format)| (name.to_owned(), format)).collect()
     }
-}
-
-/// Random values for [`Proposal::secrets`].
-pub fn generate_secrets(proposal: &Proposal) -> BTreeMap<String, String> {
-    let generate = |format: &SecretFormat| match format {
-        SecretFormat::Hex => HEXLOWER.encode(&rand::random::<[u8; 32]>()),
-        SecretFormat::Laravel => format!("base64:{}", BASE64.encode(&rand::random::<[u8; 32]>())),
-    };
-    proposal.secrets.iter().map(|(name, format)| (name.clone(), generate(format))).collect()
-}
-
-/// The request that creates a database and attaches it.
-pub fn creation(database: &ProposedDatabase, app: &AppName) -> Result<CreateService, InvalidName> {
-    Ok(CreateService {
-        kind: Some(database.kind.clone()),
-        attach: Some(AttachTo { app: app.clone(), variable: database.variable.clone(), replace: false }),
-        remove_if_failed: true,
-        ..CreateService::named(database.name(app)?)
-    })
 }
 
 /// For people: pairs of a label and its value.

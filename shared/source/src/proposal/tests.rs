@@ -49,7 +49,6 @@ fn a_second_attempt_proposes_only_what_is_missing() {
     let first = proposed(&files, &History::default());
     assert_eq!(first.migration.as_deref(), Some("python manage.py migrate"));
     assert_eq!(Vec::from_iter(first.secrets.keys()), ["SECRET_KEY"]);
-    assert_ne!(generate_secrets(&first), generate_secrets(&first));
     assert!(first.databases[0].name(&"a".repeat(AppName::MAX_LEN).parse().unwrap()).is_ok());
 
     let variables = ["SECRET_KEY", "DATABASE_URL"].map(String::from).into();

@@ -17,6 +17,7 @@ use crate::error::Usage;
 use crate::session::{Session, app_of};
 use crate::silent::read_secret;
 use crate::verb::builds::deploy::until_live;
+use crate::verb::builds::launch::{self, Consent};
 use crate::wait;
 use crate::{output, small_file};
 
@@ -77,6 +78,12 @@ pub struct ConnectArgs {
     /// Check the repository this often, besides after webhooks [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     poll: Option<Duration>,
+    /// For an app that has never been built: carry out its plan without asking, which may create databases and secrets
+    #[arg(short, long)]
+    yes: bool,
+    /// Leave the databases out of that plan
+    #[arg(long)]
+    no_database: bool,
 }
 
 pub(super) fn seconds(time: Duration) -> u32 {
@@ -100,6 +107,7 @@ pub(super) async fn connect(session: &Session, args: ConnectArgs) -> anyhow::Res
         poll_seconds: args.poll.map(seconds),
     };
     output::note("checking the repository");
+    launch::for_repository(client, &app, &wanted, Consent { yes: args.yes, no_database: args.no_database }).await?;
     let changed = client.send(call::connect_git(&app, &wanted)).await?;
     changed.notes.iter().for_each(|note| output::note(note));
     let left = format!("{app} is connected, and the next push or `pontoon git sync --app {app}` tries again");

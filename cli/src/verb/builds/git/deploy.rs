@@ -26,6 +26,11 @@ fn is_project() -> bool {
     std::env::var_os("PONTOON_PUSHED_PROJECT").is_some()
 }
 
+/// Whether the push had `-o OPTION`.
+fn has_push_option(option: &str) -> bool {
+    (0..).map_while(|at| std::env::var_os(format!("GIT_PUSH_OPTION_{at}"))).any(|given| given == option)
+}
+
 /// The app's own setting, instead of `main` and `master`.
 pub(super) fn branch() -> Option<String> {
     std::env::var("PONTOON_GIT_BRANCH").ok()
@@ -51,8 +56,9 @@ pub(super) async fn run(session: &Session, app: &AppName, id: &str, packed: Pack
     }
     let named = AppArg { app: Some(app.clone()) };
     let commit = Some(HERE.describe(id)?);
-    deploy::run(session, DeployArgs { app: named, packed: Some(packed), commit, ..DeployArgs::for_dev(".".into()) })
-        .await?;
+    let no_database = has_push_option("no-database");
+    let args = DeployArgs { app: named, packed: Some(packed), commit, no_database, ..DeployArgs::for_dev(".".into()) };
+    deploy::run(session, args).await?;
     // Without it, the next push only sends the branch as a new one.
     let _ = note_bundle(session, app).await;
     Ok(())

@@ -3,12 +3,13 @@
 use axum::extract::Request;
 use axum::response::Redirect;
 use pontoon_api::apps::side_release::{PromoteFrom, SetSideRelease};
+use pontoon_api::builds::proposal::Proposal;
 use pontoon_api::query::{AppQuery, UploadQuery};
 use pontoon_api::{Source, StartBuild};
 use pontoon_model::Project;
 
 use super::git;
-use super::setup::Setup;
+use super::setup::{self, Setup};
 use crate::pages::prelude::*;
 use crate::upload::{self, Archive};
 use crate::visit::Subject;
@@ -43,7 +44,8 @@ async fn page(api: &Api, app: AppName) -> Answer<Markup> {
     let preview = row.live.map(|_| Field::switch("preview", "As a preview, beside the live release", false));
     let upload = Form::new(Endpoint::StartBuild, Tab::Deploy.of(&app), "Deploy the files")
         .fields(upload_fields())
-        .fields(preview);
+        .fields(preview)
+        .more(row.newest.is_none().then(setup::no_database));
     let image = Form::new(Endpoint::StartBuild, format!("/apps/{app}/deploy/image"), "Deploy the image")
         .fields([image_field()])
         .more([manifest_field()]);
@@ -91,8 +93,9 @@ pub(crate) fn image(form: &Submitted) -> Answer<Archive> {
     Archive::of(&[("Dockerfile", &format!("FROM {image}\n")), ("pontoon.toml", &settings)])
 }
 
-pub(crate) async fn store(form: &Submitted, app: &AppName, archive: &Archive) -> Answer<Source> {
-    Ok(archive.annotate(form.api.upload(call::upload_source(app, &UploadQuery::default()), archive.body()?).await?))
+pub(crate) async fn store(form: &Submitted, app: &AppName, archive: &Archive, plan: bool) -> Answer<Source> {
+    let query = UploadQuery { plan, ..UploadQuery::default() };
+    Ok(archive.annotate(form.api.upload(call::upload_source(app, &query), archive.body()?).await?))
 }
 
 pub(crate) async fn build(form: &Submitted, app: &AppName, source: &Source) -> Answer<Done> {
@@ -102,16 +105,19 @@ pub(crate) async fn build(form: &Submitted, app: &AppName, source: &Source) -> A
 }
 
 async fn deploy(form: &Submitted, app: &AppName, archive: &Archive) -> Answer<Done> {
-    let source = store(form, app, archive).await?;
-    if !source.notes.is_empty() || !source.missing_variables.is_empty() {
-        Setup::agreed(form, app, &source).await?.stage(form, app).await?;
+    let may_set_up = visit::require(Endpoint::ChangeEnv).is_ok();
+    let source = store(form, app, archive, may_set_up).await?;
+    let lacks_something =
+        source.proposal.as_ref().is_some_and(Proposal::has_steps) || !source.missing_variables.is_empty();
+    if !lacks_something && source.notes.is_empty() {
+        return build(form, app, &source).await;
     }
-    let started = build(form, app, &source).await;
-    if source.missing_variables.is_empty() {
-        started
-    } else {
-        started.leaving("The variables are saved for the next deploy.")
+    let setup = Setup::agreed(form, app, &source).await?;
+    if !lacks_something {
+        return build(form, app, &source).await;
     }
+    setup.send(form).await?;
+    build(form, app, &source).await.leaving("The app keeps what it has just got, for the next deploy.")
 }
 
 async fn of_upload(mut form: Submitted, Path(app): Path<AppName>, request: Request) -> Answer<Done> {

@@ -1,9 +1,13 @@
 //! The repository that an app deploys from.
 
+use pontoon_api::Source;
+use pontoon_api::builds::proposal::Proposal;
 use pontoon_api::git_sync::{CommitDeploy, ConnectGit, GitChanged, GitStatus};
+use pontoon_api::query::InspectQuery;
 use pontoon_api::states::CommitState;
 use pontoon_model::git::GitSource;
 
+use super::setup::{self, Setup};
 use crate::pages::prelude::*;
 
 pub(super) fn routes() -> Routes {
@@ -114,6 +118,7 @@ pub(crate) fn cards(app: &AppName, status: &GitStatus) -> Markup {
     let form = |endpoint, action, verb| Form::new(endpoint, format!("/apps/{app}/git{action}"), verb);
     let connect = |opener| {
         with_fields(form(Endpoint::ConnectGit, "", "Connect"), Some(status))
+            .more((status.connection.is_none() && !status.compose).then(setup::no_database))
             .dialog_behind(opener, "Its newest commit is deployed now, and each later one.")
     };
     let Some(connection) = &status.connection else {
@@ -162,7 +167,25 @@ pub(super) fn commit(app: &AppName, head: Option<&CommitDeploy>) -> Markup {
 }
 
 async fn reconnect(form: Submitted, Path(app): Path<AppName>) -> Answer<Markup> {
+    if let Some(source) = with_plan(&form, &app).await? {
+        Setup::agreed(&form, &app, &source).await?.send(&form).await?;
+    }
     connect(&form, &app).await
+}
+
+/// The repository's source, if it is the first of an app that lacks something.
+async fn with_plan(form: &Submitted, app: &AppName) -> Answer<Option<Source>> {
+    // It may be a project.
+    let row = form.send(call::show_app(app)).await.if_allowed()?;
+    if row.is_none_or(|row| row.newest.is_some()) || form.send(call::show_git(app)).await?.connection.is_some() {
+        return Ok(None);
+    }
+    let query = InspectQuery { app: Some(app.clone()), ..InspectQuery::default() };
+    match form.send(call::inspect_git(&query, &wanted(form)?)).await {
+        // Connecting gives the same reason, or a later commit mends it.
+        Err(refusal) if refusal.status.is_client_error() => Ok(None),
+        inspected => Ok(Some(inspected?).filter(|source| source.proposal.as_ref().is_some_and(Proposal::has_steps))),
+    }
 }
 
 async fn disconnect(form: Submitted, Path(app): Path<AppName>) -> Answer<Markup> {

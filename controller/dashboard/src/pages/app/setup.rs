@@ -1,32 +1,28 @@
 //! The review before a deploy, and what an app gets before its build: variables, settings and databases.
 
-use std::collections::BTreeMap;
-
-use pontoon_api::builds::proposal::Proposal;
-use pontoon_api::builds::settings::{ChangeSettings, DeployedCode};
-use pontoon_api::data::services::{ChangeLinks, CreateService};
-use pontoon_api::{ChangeEnv, Source};
-use pontoon_model::{Setting, SettingKey, SettingOrigin, StoredSettings};
+use pontoon_api::Source;
+use pontoon_api::builds::proposal::{Proposal, SetUpApp};
+use pontoon_api::data::services::ChangeLinks;
+use pontoon_model::{Setting, SettingKey, SettingOrigin};
 use pontoon_source::proposal;
 
 use crate::pages::prelude::*;
 
-/// The switch with which a new app declines the proposed databases.
-pub(crate) const NO_DATABASE: &str = "no_database";
+const NO_DATABASE: &str = "no_database";
 
-#[derive(Default)]
-pub(crate) struct Setup {
-    variables: BTreeMap<String, String>,
-    links: ChangeLinks,
-    settings: StoredSettings,
-    pub(crate) databases: Vec<CreateService>,
+/// The switch with which an app declines the proposed databases.
+pub(crate) fn no_database() -> Field {
+    Field::switch(NO_DATABASE, "Create no database", false)
 }
+
+pub(crate) struct Setup(pub(crate) SetUpApp);
 
 impl Setup {
     /// Shows what was detected and asks for what is missing, until the form's sender has agreed.
     pub(crate) async fn agreed(form: &Submitted, app: &AppName, source: &Source) -> Answer<Self> {
         let (variables, note) = super::variables::of_app(form)?;
-        let mut setup = Self { variables, settings: super::stored_settings::entered(form)?, ..Self::default() };
+        let mut setup =
+            Self(SetUpApp { variables, settings: super::stored_settings::entered(form)?, ..SetUpApp::of(app) });
         let mut warnings = source.notes.clone();
         let plan = match source.proposal.clone() {
             Some(proposal) => setup.follow(form, app, proposal, &mut warnings)?,
@@ -64,12 +60,12 @@ impl Setup {
         mut plan: Proposal,
         warnings: &mut Vec<String>,
     ) -> Answer<Vec<(String, String)>> {
-        for (key, value) in &self.settings {
+        for (key, value) in &self.0.settings {
             super::stored_settings::check_has_effect(&plan.settings, key)?;
             plan.settings.insert(key.clone(), Setting { value: value.clone(), origin: SettingOrigin::Stored });
         }
-        plan.secrets.retain(|name, _| !self.variables.contains_key(name));
-        plan.databases.retain(|one| !form.is_on(NO_DATABASE) && !self.variables.contains_key(&one.variable));
+        plan.secrets.retain(|name, _| !self.0.variables.contains_key(name));
+        plan.databases.retain(|one| !form.is_on(NO_DATABASE) && !self.0.variables.contains_key(&one.variable));
         if !plan.has_stored_settings {
             warnings.extend(plan.databases.drain(..).map(|one| {
                 format!(
@@ -78,19 +74,14 @@ impl Setup {
                 )
             }));
         }
-        if self.settings.contains_key(&SettingKey::Release) || !plan.databases.iter().any(|one| one.is_sql()) {
+        if self.0.settings.contains_key(&SettingKey::Release) || !plan.databases.iter().any(|one| one.is_sql()) {
             plan.migration = None;
         }
-        let has_command = [SettingKey::Start, SettingKey::Release].iter().any(|key| self.settings.contains_key(key));
-        if has_command || form.is_on(NO_DATABASE) || self.variables.contains_key("DATABASE_URL") {
+        let has_command = [SettingKey::Start, SettingKey::Release].iter().any(|key| self.0.settings.contains_key(key));
+        if has_command || form.is_on(NO_DATABASE) || self.0.variables.contains_key("DATABASE_URL") {
             plan.migrating_start = None;
         }
-        self.settings.extend(plan.migrating_start.clone().map(|command| (SettingKey::Start, command)));
-        self.settings.extend(plan.migration.clone().map(|command| (SettingKey::Release, command)));
-        self.variables.extend(proposal::generate_secrets(&plan));
-        for database in &plan.databases {
-            self.databases.push(proposal::creation(database, app).map_err(Failure::invalid)?);
-        }
+        self.0 = self.0.clone().following(&plan);
         proposal::describe(&plan, app).map_err(Failure::invalid)
     }
 
@@ -100,17 +91,18 @@ impl Setup {
         let (mut fields, mut is_complete) = (Vec::new(), true);
         for missing in &source.missing_variables {
             let (name, key) = (&missing.name, format!("review.{}", missing.name));
-            let is_created = self.databases.iter().flat_map(|one| &one.attach).any(|to| to.variable == *name);
-            if is_created || self.variables.contains_key(name) {
+            let is_created =
+                self.0.databases.iter().any(|one| one.variable == *name) || self.0.secrets.contains_key(name);
+            if is_created || self.0.variables.contains_key(name) {
                 continue;
             }
             let (field, value) = (Field::area(&key, name, 1).required(), form.raw(&key));
             let fitting =
                 services.iter().filter(|one| Some(&one.kind) == missing.service.as_ref()).map(|one| &one.name);
             match fitting.clone().find(|one| one.as_str() == value.trim()) {
-                Some(service) => self.links.set.extend(ChangeLinks::attach(service, name.clone()).set),
+                Some(service) => self.0.links.extend(ChangeLinks::attach(service, name.clone()).set),
                 None if value.is_empty() || missing.service.is_some() && !value.contains("://") => is_complete = false,
-                None => drop(self.variables.insert(name.clone(), value.to_owned())),
+                None => drop(self.0.variables.insert(name.clone(), value.to_owned())),
             }
             fields.push(field.value(value).hint(match (&missing.service, joined(fitting.take(10))) {
                 (None, _) => "The app needs this variable.".to_owned(),
@@ -123,21 +115,9 @@ impl Setup {
         Ok((fields, is_complete))
     }
 
-    /// All but the databases.
-    pub(crate) async fn stage(self, form: &Submitted, app: &AppName) -> Answer<()> {
-        if !self.variables.is_empty() {
-            form.send(call::change_env(app, &ChangeEnv { set: self.variables, unset: Vec::new(), stage: true }))
-                .await
-                .about("env")?;
-        }
-        if !self.links.set.is_empty() {
-            form.send(call::change_links(app, &ChangeLinks { stage: true, ..self.links })).await?;
-        }
-        if !self.settings.is_empty() {
-            let change = ChangeSettings { set: self.settings, unset: Vec::new(), deploy: DeployedCode::Nothing };
-            form.send(call::change_settings(app, &change)).await?;
-        }
+    pub(crate) async fn send(&self, form: &Submitted) -> Answer<()> {
+        form.send(call::set_up_app(&self.0)).await?;
         // The build is checked against what this controller has applied.
-        form.send(call::show_app(app).linearizable()).await.map(drop)
+        form.send(call::show_app(&self.0.app).linearizable()).await.map(drop)
     }
 }

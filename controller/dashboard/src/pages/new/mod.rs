@@ -11,7 +11,7 @@ use pontoon_api::query::InspectQuery;
 use pontoon_model::ProjectName;
 use pontoon_model::accounts::Role;
 
-use super::app::setup::{NO_DATABASE, Setup};
+use super::app::setup::{self, Setup};
 use super::app::{deploy, git, stored_settings, variables};
 use crate::pages::prelude::*;
 use crate::upload::Archive;
@@ -84,11 +84,11 @@ fn new_app_at(action: &str, names: Vec<Field>) -> Form {
     form.fields(names)
         .more([variables::field("Variables", 3)])
         .more(stored_settings::fields(&Default::default(), &Default::default()))
-        .more([Field::switch(NO_DATABASE, "Create no database", false)])
+        .more([setup::no_database()])
 }
 
 fn commands(form: &Submitted) -> InspectQuery {
-    InspectQuery { start: form.text("start"), build: form.text("build") }
+    InspectQuery { start: form.text("start"), build: form.text("build"), app: None }
 }
 
 async fn ask_repository(api: Api) -> Answer<Markup> {
@@ -161,39 +161,10 @@ async fn check_free(form: &Submitted, name: AppName) -> Answer<AppName> {
     }
 }
 
-/// Creates an app, and destroys it again if `start` is refused and it has no database yet.
-async fn create<T>(
-    form: &Submitted,
-    app: &AppName,
-    mut setup: Setup,
-    start: impl Future<Output = Answer<T>>,
-) -> Answer<T> {
-    // Without the form's key: of two copies of this request, only the one that has made the app may destroy it.
-    form.api
-        .send(call::create_app(&CreateApp { name: app.clone(), project: form.optional("project")? }))
-        .await
-        .about("name")?;
-    let (databases, mut created) = (std::mem::take(&mut setup.databases), Vec::new());
-    let starting = async {
-        form.send(call::show_app(app).linearizable()).await?;
-        setup.stage(form, app).await?;
-        // The cluster holds the first build back until they are attached.
-        for database in &databases {
-            form.send(call::create_service(database)).await?;
-            created.push(&database.name);
-            form.send(call::show_app(app).linearizable()).await?;
-        }
-        start.await
-    };
-    let started = starting.await;
-    if !created.is_empty() {
-        return started.leaving(format!("The app {app} was created with {}; deploy it at its page.", joined(created)));
-    }
-    let is_refused = started.as_ref().is_err_and(|failure| failure.status.is_client_error());
-    if is_refused && form.api.send(call::destroy_app(app)).await.is_ok() {
-        return started.leaving("Nothing was created.");
-    }
-    started.leaving(format!("The app {app} was created; go on at its page."))
+async fn create<T>(form: &Submitted, mut setup: Setup, start: impl Future<Output = Answer<T>>) -> Answer<T> {
+    (setup.0.create, setup.0.project) = (true, form.optional("project")?);
+    setup.send(form).await?;
+    start.await.leaving(format!("The app {} was created as planned; deploy it at its page.", setup.0.app))
 }
 
 async fn of_repository(form: Submitted) -> Answer<Markup> {
@@ -201,7 +172,7 @@ async fn of_repository(form: Submitted) -> Answer<Markup> {
     let setup =
         Setup::agreed(&form, &app, &form.send(call::inspect_git(&commands(&form), &git::wanted(&form)?)).await?)
             .await?;
-    create(&form, &app, setup, git::connect(&form, &app)).await
+    create(&form, setup, git::connect(&form, &app)).await
 }
 
 async fn of_archive(form: &Submitted, archive: &Archive) -> Answer<Done> {
@@ -211,7 +182,7 @@ async fn of_archive(form: &Submitted, archive: &Archive) -> Answer<Done> {
     let unnamed = || Failure::of_field("name", "Enter a name. The source has no pontoon.toml with one.");
     let app = check_free(form, given.or(source.name.clone()).ok_or_else(unnamed)?).await?;
     let setup = Setup::agreed(form, &app, &source).await?;
-    create(form, &app, setup, async { deploy::build(form, &app, &deploy::store(form, &app, archive).await?).await })
+    create(form, setup, async { deploy::build(form, &app, &deploy::store(form, &app, archive, false).await?).await })
         .await
 }
 

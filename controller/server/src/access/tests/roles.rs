@@ -87,6 +87,7 @@ fn body(endpoint: Endpoint) -> Option<Value> {
         Endpoint::ChangeManyLabels => json!([{"app": "shop", "set": {"team": "blue"}}]),
         Endpoint::ChangeProject => json!({}),
         Endpoint::CreateApp | Endpoint::CreateService => json!({"name": "new", "project": "team"}),
+        Endpoint::SetUpApp => json!({"app": "shop"}),
         Endpoint::DeployTemplate => json!({"source": "none", "template": "none"}),
         Endpoint::SetMember => json!({"role": "viewer"}),
         Endpoint::LockProject => json!({"locked": false}),

@@ -103,6 +103,7 @@ pub(super) fn of(endpoint: Endpoint) -> Option<&'static str> {
         Purge => "delete {deletion} from the trash for good",
         ImportVolume => "import an archive into the volume {volume} of {app}",
         ChangeLinks => "change the links of {app}[, attaching {.set}][, detaching {.unset}]",
+        SetUpApp => "set up [the app {.app}|an app][ in the project {.project}]",
         CreateService => {
             "create [the {.kind} service {.name}|the service {.name}|a service][ as a copy of {.like}]\
              [ as a standby of {.standby_of}]"

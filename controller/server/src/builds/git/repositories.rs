@@ -35,6 +35,7 @@ const CONFIG: &str = "\
 \thooksPath = ../hooks
 \tbigFileThreshold = 16m
 [receive]
+\tadvertisePushOptions = true
 \tmaxInputSize = 1g
 \tshallowUpdate = true
 [safe]

@@ -8,7 +8,7 @@ use pontoon_api::data::services::{AttachTo, ChangeLinks, CreateService, ForkedDa
 use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
-use pontoon_core::command::{self, StepCommand};
+use pontoon_core::command::{self, StartOperation, StepCommand};
 use pontoon_core::data::postgres_replication::check_room;
 use pontoon_core::data::{volume_replica, volumes};
 use pontoon_core::operations::steps::{self, NewService};
@@ -45,9 +45,19 @@ pub(super) async fn start(builder: &Builder, caller: &Caller, key: Key, body: &C
     if let Some(started) = started_before(&state, key)? {
         return Ok(started);
     }
-    let attach = body.attach.as_ref().map(|to| attachment(&state, caller, &body.name, to)).transpose()?;
-    let data = body.data.as_ref().map(|data| checked_data(&state, caller, body, data)).transpose()?;
-    let project = project_of(&state, caller, body)?;
+    let StartOperation { plan, commands } = operation(builder, caller, &state, body).await?;
+    builder.cluster.start_operation(key, plan, commands).await
+}
+
+pub(crate) async fn operation(
+    builder: &Builder,
+    caller: &Caller,
+    state: &State,
+    body: &CreateService,
+) -> ApiResult<StartOperation> {
+    let attach = body.attach.as_ref().map(|to| attachment(state, caller, &body.name, to)).transpose()?;
+    let data = body.data.as_ref().map(|data| checked_data(state, caller, body, data)).transpose()?;
+    let project = project_of(state, caller, body)?;
     let new = NewService {
         like: None,
         data,
@@ -56,10 +66,10 @@ pub(super) async fn start(builder: &Builder, caller: &Caller, key: Key, body: &C
         attach,
         is_undone: body.remove_if_failed,
     };
-    let commands = commands(builder, caller, &state, body).await?;
+    let commands = commands(builder, caller, state, body).await?;
     let project = project.unwrap_or_else(ProjectName::of_other_apps);
     let plan = steps::create_service(&body.name, project, new, caller.as_author());
-    builder.cluster.start_operation(key, plan, Some(commands)).await
+    Ok(StartOperation { plan, commands: Some(commands) })
 }
 
 async fn check_version(cluster: &Cluster, body: &CreateService) -> ApiResult<()> {
