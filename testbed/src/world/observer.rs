@@ -129,9 +129,12 @@ impl Observer {
                 // Clients need a moment to find that it works again.
                 let unnoticed = pause[0] + NOTICED_WITHIN..pause[1] - SLOW_PACE;
                 let (length, ago) = (pause[1] - pause[0], pause[0].elapsed());
+                let silent =
+                    Vec::from_iter(all_well.iter().filter(|at| unnoticed.contains(*at)).map(|at| *at - pause[0]));
                 ensure!(
-                    !all_well.iter().any(|at| unnoticed.contains(at)),
-                    "{ago:.0?} ago the {store} took no write for {length:.0?}, and `status` named no problem"
+                    silent.is_empty(),
+                    "{ago:.0?} ago the {store} took no write for {length:.0?}, and `status` named no problem \
+                     {silent:.0?} into that"
                 );
             }
         }
