@@ -219,7 +219,7 @@ fn a_file_that_is_saved_by_renaming_is_in_snapshots_and_restores_and_one_offs() 
 }
 
 #[test]
-fn a_preview_that_lacks_the_files_of_the_live_servo_is_not_promoted() -> Result<()> {
+fn a_promoted_preview_gets_the_files_of_the_live_servo() -> Result<()> {
     let Some(shop) = Shop::deploy(&[("photos/shipped", "shipped")])? else { return Ok(()) };
     shop.until_found("")?;
     shop.get("/do/upload/first")?;
@@ -230,8 +230,27 @@ fn a_preview_that_lacks_the_files_of_the_live_servo_is_not_promoted() -> Result<
         &[("requirements.txt", ""), ("Procfile", "web: python3 -m http.server $PORT")],
     )?;
     shop.run(&format!("deploy {} --preview", source.display()))?;
-    let refused = shop.0.run(&["promote", "--app", "shop"])?.failed(1)?;
-    ensure!(refused.contains("shop has written /app/photos"), "{refused}");
+    shop.run("promote")?;
+    ensure!(shop.get("/photos/2027/first")? == "first" && !shop.get("/")?.contains("server.py"));
+    Ok(())
+}
+
+#[test]
+fn files_outside_volumes_are_a_gap_and_a_second_servo_shares_them() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[("photos/shipped", "shipped")])? else { return Ok(()) };
+    shop.until_found("")?;
+    shop.get("/do/upload/first")?;
+    shop.until_found("no_volume:/app/photos")?;
+    let verdict = shop.0.run(&["protect", "shop", "--yes"])?;
+    ensure!(verdict.stdout.contains("shop loses the files that it has written to /app/photos"), "{}", verdict.stdout);
+    verdict.failed(1)?;
+
+    let scaled = shop.0.run(&["scale", "2", "--app", "shop"])?;
+    ensure!(scaled.stderr.contains("shop keeps /app/photos in the volume app-photos"), "{}", scaled.stderr);
+    scaled.ok()?;
+    for _ in 0..20 {
+        ensure!(shop.get("/photos/2027/first")? == "first");
+    }
     Ok(())
 }
 

@@ -343,3 +343,64 @@ fn the_data_of_several_servos_waits_for_a_decision_and_never_expires() {
     assert_eq!(scene.servos()[0].host, scene.servos()[1].host);
     assert_eq!(scene.world.state.copies_of(&shop()).unwrap().leftovers, []);
 }
+
+#[test]
+fn a_second_servo_starts_with_the_files_of_the_first() {
+    let mut scene = Scene::new();
+    scene.write(&["/app/uploads"]);
+    scene.scale(2);
+    let hosts = Vec::from_iter(scene.servos().into_iter().map(|servo| servo.host));
+    assert_eq!((scene.mounts().as_str(), scene.moves.len()), ("/app/uploads", 1));
+    assert!(matches!(&hosts[..], [first, second] if first == second), "{hosts:?}");
+    assert_eq!(scene.world.state.copies_of(&shop()).unwrap().leftovers, []);
+
+    let mut without_data = Scene::new();
+    without_data.scale(2);
+    assert_eq!((without_data.servos().len(), without_data.mounts()), (2, String::new()));
+}
+
+#[test]
+fn a_second_servo_in_another_site_waits_while_the_first_has_files() {
+    let mut scene = Scene::new();
+    scene.write(&["/app/uploads"]);
+    let (before, in_site) = (scene.servos(), Some([(name("a"), 1), (name("b"), 1)].into()));
+    let (process, anywhere) = (ProcessName::web(), Some(0));
+    scene.run(SetScale { app: shop(), process, anywhere, in_site, memory: None, cpu: None });
+    assert_eq!(scene.servos(), before);
+    let why = adoption::failure(&scene.world.state, &scene.app(), scene.world.now).unwrap();
+    assert!(why.contains("several sites"), "{why}");
+
+    scene.run(DismissFinding { app: shop(), id: "no_volume:/app/uploads".into(), is_dismissed: true });
+    assert_eq!(scene.servos().len(), 2);
+}
+
+#[test]
+fn a_promoted_release_goes_live_with_the_files_of_the_live_servo() {
+    for share in [0, 10] {
+        let mut scene = Scene::new();
+        scene.deploy(ReleaseSettings::default());
+        let (live, release) = (scene.servos().remove(0).id, ReleaseNumber(1));
+        scene.run(SetSideRelease { app: shop(), release, share, count: None });
+        scene.write(&["/app/uploads"]);
+        scene.in_servos.retain(|id, _| *id == live);
+        scene.world.apply(EndSideRelease { app: shop(), release, promote: true }).unwrap();
+        scene.world.converge();
+        assert_eq!(scene.app().live.unwrap().release, ReleaseNumber(2), "share {share}");
+        scene.converge();
+        let releases = Vec::from_iter(scene.servos().iter().map(|servo| servo.release));
+        assert_eq!((releases, scene.mounts().as_str()), (vec![release], "/app/uploads"), "share {share}");
+        assert_eq!((scene.app().live.unwrap().release, scene.app().deployment), (release, None), "share {share}");
+    }
+}
+
+#[test]
+fn no_canary_takes_requests_without_the_files_of_the_live_servo() {
+    let mut scene = Scene::new();
+    scene.deploy(ReleaseSettings::default());
+    scene.write(&["/app/uploads"]);
+    scene.world.apply(SetSideRelease { app: shop(), release: ReleaseNumber(1), share: 10, count: None }).unwrap();
+    assert_eq!(scene.world.converge(), []);
+    scene.converge();
+    assert!(matches!(scene.last_deployment().phase, Phase::Failed { reason, .. } if reason.contains("without one")));
+    assert_eq!((scene.servos().len(), scene.mounts().as_str()), (1, "/app/uploads"));
+}

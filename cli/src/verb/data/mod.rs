@@ -9,7 +9,7 @@ mod protect;
 mod restore;
 pub(crate) mod service;
 mod trash;
-mod volume;
+pub(crate) mod volume;
 
 use clap::Subcommand;
 

@@ -1,6 +1,6 @@
 //! `pontoon volume`: folders of apps that outlive their servos.
 
-mod adopt;
+pub(crate) mod adopt;
 mod files;
 pub(super) mod ranges;
 pub(super) mod replica;

@@ -16,6 +16,7 @@ use crate::error::Usage;
 use crate::progress::Progress;
 use crate::scale::{list, total};
 use crate::session::{Session, app_of};
+use crate::verb::data::volume::adopt::adopted_volumes;
 use crate::{output, wait};
 
 /// How long to wait for the new scale. A servo that is not ready by then has missed its readiness deadline.
@@ -107,7 +108,20 @@ pub async fn run(session: &Session, args: ScaleArgs) -> anyhow::Result<()> {
     }
     let on_interrupt = format!("scaling continues in the cluster; `pontoon ps --app {app}` shows its progress");
     let message = wait::unless_interrupted(until_scaled(&session.client, &app, &processes), &on_interrupt).await?;
+    note_shared_files(&session.client, &app).await;
     Ok(output::print(session.format, &last, |_| message)?)
+}
+
+/// The files of an only servo become a volume before the second one starts.
+async fn note_shared_files(client: &Client, app: &AppName) {
+    // Not fatal: the scale is set.
+    let Ok(data) = client.send(call::show_data(app)).await else { return };
+    for line in adopted_volumes(app, &data) {
+        output::note(&format!(
+            "note: {line}, so all its servos run there. If these files do not matter, remove that volume; see \
+             `pontoon volume show --app {app}`"
+        ));
+    }
 }
 
 async fn note_autoscaling(client: &Client, app: &AppName, changes: &[SetScale]) {

@@ -144,10 +144,15 @@ impl State {
         }
         let resized = scale.size != old.size;
         let grows = scale.count.total() > old.count.total() || scale.size.memory > old.size.memory;
+        let gets_second = old.count.total() == 1 && scale.count.total() > 1;
         app.scale.insert(command.process.clone(), scale);
         if grows {
             self.check_limits(&app, 0)?;
             self.check_size(&app.name, app.scale_of(&command.process).size.memory)?;
+        }
+        if gets_second {
+            self.note_only_servo(&app.name, &command.process);
+            app.files = self.app_or_reject(&app.name)?.files;
         }
         let live = app.live;
         self.put_app(app);

@@ -2,15 +2,13 @@
 
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
-use pontoon_api::Changed;
-use pontoon_api::apps::side_release::{SetSideRelease, SideRelease};
+use pontoon_api::apps::side_release::{Promote, SetSideRelease, SideRelease};
 use pontoon_api::states::SideReleaseState;
 use pontoon_core::state::host_names::host_of_beside;
 use pontoon_core::{State, command};
 use pontoon_model::{self as model, AppName, ProcessName, ReleaseNumber, SideReleaseOrigin};
 
 use super::convert;
-use crate::rest::change::Applied;
 use crate::rest::error::ApiResult;
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::params::{find_app, parse_id};
@@ -32,12 +30,13 @@ pub(crate) async fn set(
 }
 
 pub(crate) async fn promote(
-    cluster: &Cluster,
+    Context(cluster): Context<Cluster>,
     key: Key,
-    (app, release): (AppName, ReleaseNumber),
-    version: Option<String>,
-) -> ApiResult<Applied<Changed>> {
-    if let Some(version) = version {
+    Path((app, release)): Path<(AppName, String)>,
+    body: Option<Json<Promote>>,
+) -> ApiResult<impl IntoResponse> {
+    let release = parse_id(&release)?;
+    if let Some(version) = body.and_then(|Json(body)| body.version) {
         // Naming it twice does no harm, so this needs no key.
         cluster.propose(Key::none(), command::NameRelease { app: app.clone(), release, version }).await?;
     }

@@ -33,6 +33,7 @@ pub(crate) struct MachineReports {
     pub(crate) volumes: Vec<Volume>,
     pub(crate) old_base_images: apps::maintenance::OldBaseImages,
     pub(crate) unkept: Vec<pontoon_api::observability::usage::UnkeptFiles>,
+    pub(crate) written: super::outages::written::WrittenFiles,
     pub(crate) tag_checks: image_updates::TagChecks,
     pub(crate) network: Graph,
     /// Finding these needs the sealing keys.

@@ -174,7 +174,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::SetLimits => route(endpoint, traffic::app_access::set_limits),
         Endpoint::ListBeside => route(endpoint, apps::side_release::list),
         Endpoint::SetBeside => route(endpoint, apps::side_release::set),
-        Endpoint::PromoteBeside => route(endpoint, data::volumes::adoption::guards::promote),
+        Endpoint::PromoteBeside => route(endpoint, apps::side_release::promote),
         Endpoint::StopBeside => route(endpoint, apps::side_release::stop),
         Endpoint::ListPorts => route(endpoint, traffic::ports::list),
         Endpoint::AddPort => route(endpoint, traffic::ports::add),

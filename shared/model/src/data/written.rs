@@ -131,7 +131,7 @@ pub struct Move {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AppFiles {
-    /// The newest servo of each process type, also after it is gone. Only for apps with one of each.
+    /// The newest servo of each process type, also after it is gone. Only until that type has several.
     pub last: BTreeMap<ProcessName, (ServoId, HostName)>,
     pub check: Option<FileCheck>,
     /// An adoption has stopped its servos, and balancers hold requests until the next one is up.

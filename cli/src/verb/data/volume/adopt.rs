@@ -39,12 +39,17 @@ pub(super) async fn until_running(session: &Session, app: &AppName) -> anyhow::R
     Ok(())
 }
 
-fn describe(app: &AppName, data: &AppData) -> String {
+/// A sentence for each.
+pub(crate) fn adopted_volumes(app: &AppName, data: &AppData) -> Vec<String> {
     let adopted = data.volumes.iter().filter(|volume| !volume.adopted.is_empty());
-    let mut lines = Vec::from_iter(adopted.map(|volume| {
+    Vec::from_iter(adopted.map(|volume| {
         let paths = list_paths(&volume.adopted);
         format!("{app} keeps {} in the volume {} on {}", output::one_line(&paths), volume.name, volume.host)
-    }));
+    }))
+}
+
+fn describe(app: &AppName, data: &AppData) -> String {
+    let mut lines = adopted_volumes(app, data);
     if lines.is_empty() {
         lines.push(format!("{app} has no files outside its volumes"));
     }

@@ -52,7 +52,7 @@ pub fn is_orphan(state: &State, host: &HostName, copy: &SetAside, now: Timestamp
     !has_app && !is_before_restore && now.since(copy.at) > KEPT_UNWANTED && !is_known(state, host, copy)
 }
 
-pub(super) fn is_disposable(app: &App, place: &Written) -> bool {
+pub fn is_disposable(app: &App, place: &Written) -> bool {
     disposable(app).any(|folder| place.is_below(folder))
 }
 

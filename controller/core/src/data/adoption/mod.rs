@@ -10,12 +10,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pontoon_model::{
-    Adoption, App, AppName, Deployment, Fate, Host, HostName, HostState, Phase, ProcessName, Servo, ServoId, Timestamp,
-    VolumeAction,
+    Adoption, App, AppName, Deployment, Fate, Host, HostName, HostState, Phase, ProcessName, Servo, ServoId, SiteName,
+    Timestamp, VolumeAction,
 };
 
 pub use crate::apps::findings::NO_VOLUME as FINDING;
-pub use copies::{KEPT_UNWANTED, apps_with_copies_on, is_known, is_orphan, set_aside_of};
+pub use copies::{KEPT_UNWANTED, apps_with_copies_on, is_disposable, is_known, is_orphan, set_aside_of};
 pub use task::{hosts_to_ask, is_stopped, moves, taken};
 
 use super::commands::StartVolumeTask;
@@ -38,16 +38,25 @@ pub fn disposable(app: &App) -> impl Iterator<Item = &str> {
     app.dismissed.iter().filter_map(|id| id.strip_prefix(FINDING))
 }
 
-/// Whether the app's data is adopted without anybody asking. It has at most one servo of each process type, so all of
-/// them can run on the host of a volume.
+/// Whether the app's data is adopted without anybody asking. So far it has at most one servo of each process type, so
+/// there is only one version of its files.
 pub fn is_automatic(state: &State, app: &App) -> bool {
     let Some(release) = state.live_release(&app.name).filter(|_| state.feature_level() >= ADOPTION) else {
         return false;
     };
-    let counts = Vec::from_iter(release.processes.keys().map(|process| app.scale_of(process).count));
-    let may_grow = state.autoscale_of(&app.name).is_some_and(|row| row.rules.values().any(|rules| rules.max > 1));
-    let sites = BTreeSet::from_iter(counts.iter().flat_map(|count| &count.in_site).filter(|(_, count)| **count > 0));
-    release.settings.service.is_none() && counts.iter().all(|count| count.total() <= 1) && !may_grow && sites.len() <= 1
+    let (single, several): (Vec<_>, Vec<_>) = release.processes.keys().partition(|process| wants_one(app, process));
+    let has_no_second_yet = several.iter().all(|process| app.files.last.contains_key(*process));
+    release.settings.service.is_none() && has_no_second_yet && sites_of(app, single).len() <= 1
+}
+
+fn wants_one(app: &App, process: &ProcessName) -> bool {
+    app.scale_of(process).count.total() <= 1
+}
+
+/// The sites in which these process types must have servos.
+fn sites_of<'a>(app: &App, processes: impl IntoIterator<Item = &'a ProcessName>) -> BTreeSet<SiteName> {
+    let counts = processes.into_iter().flat_map(|process| app.scale_of(process).count.in_site);
+    counts.filter(|(_, count)| *count > 0).map(|(site, _)| site).collect()
 }
 
 /// Whether its agent can search containers, and may still answer.
@@ -124,16 +133,21 @@ fn due(state: &State, app: &App, now: Timestamp) -> Option<Due> {
     }
 }
 
-/// Whether a deployment has begun to replace the live servos. It then ends first.
+/// Whether a deployment has begun to replace the live servos. It then ends first. One that promotes a side release has
+/// had its servos all along.
 fn has_servos(state: &State, deployment: &Deployment) -> bool {
     let is_new = |servo: &std::sync::Arc<Servo>| servo.deployment == deployment.id && servo.one_off.is_none();
+    let is_promoted = state.edge().beside_of(&deployment.app).iter().any(|one| one.deployment() == Some(deployment.id));
     !matches!(deployment.phase, Phase::Releasing { .. } | Phase::Starting)
-        || state.servos_of(&deployment.app).any(is_new)
+        || (!is_promoted && state.servos_of(&deployment.app).any(is_new))
 }
 
-/// The hosts that may have data of a servo which the planner is about to replace or stop.
+/// The hosts that may have data of a servo which the planner is about to replace or stop, or which shares its requests
+/// with another.
 fn hosts_at_stake(state: &State, app: &App) -> BTreeSet<HostName> {
-    let is_at_stake = |process: &ProcessName| app.deployment.is_some() || !rollout::is_settled(state, app, process);
+    let has_canary = state.edge().beside_of(&app.name).iter().any(|one| one.share > 0 && one.deployment().is_some());
+    let is_at_stake =
+        |process: &ProcessName| app.deployment.is_some() || has_canary || !rollout::is_settled(state, app, process);
     let of_servos = keepers(state, &app.name).map(|servo| (&servo.process, &servo.host));
     let of_last = app.files.last.iter().map(|(process, (_, host))| (process, host));
     let hosts = of_servos.chain(of_last).filter(|(process, _)| is_at_stake(process)).map(|(_, host)| host);
@@ -189,12 +203,20 @@ impl State {
         }
         let Some(app) = self.app(&servo.app).cloned() else { return };
         let mut files = pontoon_model::AppFiles { check: None, ..app.files.clone() };
-        if app.scale_of(&servo.process).count.total() <= 1 {
+        if wants_one(&app, &servo.process) {
             files.last.insert(servo.process.clone(), (servo.id, servo.host.clone()));
         } else {
             files.last.remove(&servo.process);
         }
         self.change_files(&servo.app, |known| *known = files);
+    }
+
+    /// Before a process type gets more servos than one, which may have started before the cluster adopted files.
+    pub(crate) fn note_only_servo(&mut self, name: &AppName, process: &ProcessName) {
+        let is_only = |servo: &&Servo| servo.process == *process && servo.desired.is_run() && self.is_live(servo);
+        if let Some(servo) = keepers(self, name).filter(is_only).last().cloned() {
+            self.note_last_servo(&servo);
+        }
     }
 
     /// Ends the time in which balancers hold requests, once the servo that takes them is up or has failed.

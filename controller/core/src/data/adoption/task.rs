@@ -11,7 +11,7 @@ use pontoon_model::{
 };
 
 use super::copies::is_disposable;
-use super::{can_be_asked, has_servos, is_automatic, keepers, set_aside_of};
+use super::{can_be_asked, has_servos, is_automatic, keepers, set_aside_of, sites_of, wants_one};
 use crate::apps::lifecycle::nothing_live;
 use crate::data::volumes;
 use crate::level::{self, ADOPTION};
@@ -96,6 +96,11 @@ impl State {
         if is_midway || self.holds_apps() {
             return Err(Rejected::conflict(format!("{name} is being deployed; try again after that")));
         }
+        if sites_of(&app, live.processes.keys()).len() > 1 {
+            return Err(Rejected::conflict(format!(
+                "{name} is to run in several sites, and a volume is on one host; change that with `pontoon scale`"
+            )));
+        }
         if let Some(prefer) = &wanted.prefer {
             let mut reachable = set_aside_of(self, &app).filter(|(host, _)| self.host_is(host, HostState::Up));
             reachable.find(|(_, copy)| copy.name() == prefer).ok_or_else(|| {
@@ -160,13 +165,18 @@ impl State {
         })
     }
 
-    /// Stops the servos whose data counts. Canaries cannot run beside volumes.
+    /// Stops the servos whose data counts, and those that are about to go live without the volumes.
     pub(crate) fn halt_for_adoption(&mut self, name: &AppName) {
-        let servos = Vec::from_iter(keepers(self, name).cloned());
-        let stops = |deployment| servos.iter().any(|servo| servo.deployment == deployment);
-        self.end_side_releases(name, "the app got a volume", |beside| beside.deployment().is_some_and(stops));
+        let Some(app) = self.app(name).cloned() else { return };
+        let is_promoted = |servo: &Servo| Some(servo.deployment) == app.deployment && servo.one_off.is_none();
+        let all = self.servos_of(name).filter(|servo| self.keeps_files_for(servo).is_some() || is_promoted(servo));
+        let servos = Vec::from_iter(all.map(|servo| Servo::clone(servo)));
+        let stops = |id| Some(id) == app.deployment || servos.iter().any(|servo| servo.deployment == id);
+        let reason = "the app keeps the files that it writes in volumes now, which a canary would not have; deploy it \
+                      without one";
+        self.end_side_releases(name, reason, |beside| beside.share > 0 || beside.deployment().is_some_and(stops));
         for servo in &servos {
-            if self.is_live(servo) {
+            if self.is_live(servo) && wants_one(&app, &servo.process) {
                 self.note_last_servo(servo);
             }
             self.drain_servo(servo.id, servo.version);

@@ -6,6 +6,7 @@ pub(crate) mod project;
 mod remedies;
 #[cfg(test)]
 mod tests;
+pub(crate) mod written;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -33,6 +34,7 @@ use crate::rest::error::ApiResult;
 use crate::rest::extract::{Json, Snapshot};
 use crate::rest::large_response::json_on_worker;
 use domains::Resolved;
+use written::WrittenFiles;
 
 /// Each costs several passes of the planner. In a larger cluster, only sites are examined.
 const MOST_HOSTS: usize = 100;
@@ -44,9 +46,7 @@ pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) 
 
 /// Gathers what the state lacks. The result runs the planner many times, and so belongs on a blocking thread.
 pub(crate) async fn examiner(api: Api, state: Arc<State>) -> impl FnOnce() -> Outages + Send {
-    let (reports, volumes, names) =
-        tokio::join!(status::gather_machines(&api, &state), describe::all(&api, &state), domains::resolve(&state));
-    let reports = MachineReports { volumes, ..reports };
+    let (reports, names) = tokio::join!(gather(&api, &state), domains::resolve(&state));
     move || {
         let (feed, mut all) = (&api.cluster.feed, examine(&state, &reports, &names, api.cluster.feed.now()));
         for outage in &mut all.outages {
@@ -57,6 +57,13 @@ pub(crate) async fn examiner(api: Api, state: Arc<State>) -> impl FnOnce() -> Ou
         }
         all
     }
+}
+
+async fn gather(api: &Api, state: &State) -> MachineReports {
+    let (machines, usage) =
+        tokio::join!(status::gather_machines(api, state), api.usage.of_all(api.consensus.id(), &api.members.peers));
+    let volumes = state.volumes().flat_map(|row| describe::volumes(state, row, &usage)).collect();
+    MachineReports { volumes, written: WrittenFiles::of(state, &usage), ..machines }
 }
 
 /// A site, or one machine of it.
@@ -139,6 +146,10 @@ fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Fai
     let effects = outage::effects(state, &outage, now);
     gaps.extend(effects.iter().filter(|(app, _)| (failure.concerns)(app)).map(|(app, effect)| {
         let gap = apps::gap_of(state, app, effect, outage.has_quorum, failure, now);
+        // A second servo would share the volume that these files become, and so their host.
+        if reports.written.has(app) && gap.kind == GapKind::Servos {
+            return Gap { next_step: None, ..gap };
+        }
         let Some(remedy) = remedies::of(state, app, effect, &reports.volumes) else { return gap };
         Gap {
             next_step: Some(format!("`pontoon protect {app}` gives it {}", remedy.what)),
@@ -146,6 +157,7 @@ fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Fai
             ..gap
         }
     }));
+    gaps.extend(reports.written.gaps(&outage.hosts, failure.concerns));
     gaps.sort_by_key(|gap| Reverse(gap.severity));
     gaps
 }

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use pontoon_core::State;
 use pontoon_model::{AppName, ProjectName};
 
-use super::{Failure, domains, gaps, machines};
-use crate::observability::status;
+use super::{Failure, domains, gaps, gather, machines};
 use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::error::ApiResult;
@@ -27,7 +26,7 @@ pub(crate) async fn site_loss(
     }
     let hosts = live.iter().flat_map(|app| state.edge().domains_of(app)).map(|row| row.domain.host().to_owned());
     let hosts = hosts.chain([format!("*.{}", state.settings().base_domain)]).collect();
-    let (reports, names) = tokio::join!(status::gather_machines(api, &state), domains::resolve_names(hosts));
+    let (reports, names) = tokio::join!(gather(api, &state), domains::resolve_names(hosts));
     let now = api.cluster.feed.now();
     on_worker(move || {
         let mut lines = Vec::new();

@@ -1,0 +1,54 @@
+//! The data that live servos have outside volumes. It has no second copy, so it fails with their host.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pontoon_api::observability::outages::Gap;
+use pontoon_api::problems::Severity::Critical;
+use pontoon_api::states::GapKind;
+use pontoon_core::State;
+use pontoon_core::data::adoption;
+use pontoon_model::{AppName, HostName, list_paths};
+use pontoon_proto::ReportedUsage;
+
+use super::gap;
+
+/// Its paths, by app and host.
+#[derive(Default)]
+pub(crate) struct WrittenFiles(BTreeMap<AppName, BTreeMap<HostName, BTreeSet<String>>>);
+
+impl WrittenFiles {
+    pub(super) fn of(state: &State, reports: &[ReportedUsage]) -> Self {
+        let mut found = Self::default();
+        for (id, observed) in reports.iter().flat_map(|report| &report.usage.observed) {
+            let servo = state.servo(*id).filter(|servo| state.is_live(servo) && state.keeps_files_for(servo).is_some());
+            let Some((servo, app)) = servo.and_then(|servo| Some((servo, state.app(&servo.app)?))) else { continue };
+            for place in observed.written.iter().filter(|place| !adoption::is_disposable(app, place)) {
+                let hosts = found.0.entry(app.name.clone()).or_default();
+                hosts.entry(servo.host.clone()).or_default().insert(place.path.clone());
+            }
+        }
+        found
+    }
+
+    pub(super) fn has(&self, app: &AppName) -> bool {
+        self.0.contains_key(app)
+    }
+
+    pub(super) fn gaps(&self, failed: &BTreeSet<HostName>, concerns: &dyn Fn(&AppName) -> bool) -> Vec<Gap> {
+        let of_app = |(app, hosts): (&AppName, &BTreeMap<HostName, BTreeSet<String>>)| {
+            let paths = BTreeSet::from_iter(failed.iter().filter_map(|host| hosts.get(host)).flatten());
+            (!paths.is_empty()).then(|| lost_files(app, &list_paths(paths)))
+        };
+        self.0.iter().filter(|(app, _)| concerns(app)).filter_map(of_app).collect()
+    }
+}
+
+fn lost_files(app: &AppName, paths: &str) -> Gap {
+    let message = format!("{app} loses the files that it has written to {paths}, which are in no volume");
+    let next_step = format!(
+        "keep them in one with `pontoon volume adopt --app {app}`, and then run `pontoon protect {app}`; or dismiss \
+         the finding {}PATH if they do not matter",
+        adoption::FINDING
+    );
+    Gap { next_step: Some(next_step), loses_writes_since: Some(0), ..gap(GapKind::Data, Critical, app, message) }
+}
