@@ -69,7 +69,7 @@ commit_of_1.0 := 9fcff054
 commit_of_1.1 := a4ae9b20
 released_binaries := $(or $(XDG_CACHE_HOME),$(or $(HOME),/root)/.cache)/pontoon-released
 released: $(addprefix $(released_binaries)/,$(commit_of_$(FROM))) ## an earlier version's binary: FROM=0.2, 0.3, 1.0 or 1.1
-	@test -n "$<" || { echo "FROM must be 0.2, 0.3 or 1.0, not '$(FROM)'" >&2; exit 2; }
+	@test -n "$<" || { echo "FROM must be 0.2, 0.3, 1.0 or 1.1, not '$(FROM)'" >&2; exit 2; }
 	install -D $< $(target)/debug/pontoon-$(FROM)
 
 # Built once for each commit.
