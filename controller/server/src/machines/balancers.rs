@@ -41,7 +41,7 @@ pub(crate) async fn list(
 }
 
 /// The names of those with a session at any controller.
-pub(crate) async fn connected(api: &Api) -> BTreeSet<String> {
+async fn connected(api: &Api) -> BTreeSet<String> {
     sessions(api).await.into_iter().map(|machine| machine.name).collect()
 }
 

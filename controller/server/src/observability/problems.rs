@@ -28,6 +28,8 @@ pub(crate) struct MachineReports {
     pub(crate) controllers: Vec<Controller>,
     /// The balancers that are connected to the controllers that respond.
     pub(crate) balancers: BTreeSet<String>,
+    /// The same for hosts.
+    pub(crate) agents: BTreeSet<String>,
     /// The apps' responses of the last five minutes.
     pub(crate) responses: BTreeMap<AppName, RequestCounts>,
     pub(crate) volumes: Vec<Volume>,
@@ -59,8 +61,9 @@ pub(crate) fn of_cluster(
 ) -> Vec<Problem> {
     let mut problems = controllers::all(&reports.controllers, this);
     problems.extend(hosts::all(state, now));
-    // If most controllers do not respond, the balancers may be connected to those.
+    // If most controllers do not respond, the other machines may be connected to those.
     if controllers::spare_voters(&reports.controllers).is_some() {
+        problems.extend(hosts::disconnected(state, &reports.agents));
         problems.extend(balancers::disconnected(state, &reports.balancers));
     }
     problems.extend(network::all(state, &reports.controllers, &reports.network));
@@ -127,6 +130,22 @@ mod tests {
     use pontoon_api::problems::Severity::Warning;
 
     use super::*;
+    use crate::fixture::Fixture;
+    use crate::machines::problems::controllers::tests::row;
+
+    #[tokio::test]
+    async fn a_host_without_a_session_is_a_problem_before_the_leader_suspects_it() {
+        let api = Fixture::start().await;
+        api.add_host("pi", "attic").await;
+        let (name, clock_behind) = (&api.api.name, std::time::Duration::ZERO);
+        let this = ThisController { name, clock_behind, timing_warning: None, diverged: Vec::new() };
+        let is_named = |agents: BTreeSet<String>| {
+            let reports = MachineReports { controllers: vec![row("a", "a", "leader")], agents, ..Default::default() };
+            let problems = of_cluster(&api.state(), &reports, &this, Timestamp(1), false);
+            problems.iter().any(|problem| problem.kind == ProblemKind::HostSuspect)
+        };
+        assert!(is_named([].into()) && !is_named(["pi".to_owned()].into()));
+    }
 
     #[test]
     fn a_problem_keeps_its_start_time_whatever_its_message_says() {

@@ -11,16 +11,16 @@ use pontoon_api::problems::Problem;
 use pontoon_api::states::{ControllerRole, ImageState};
 use pontoon_consensus::MemberStatus;
 use pontoon_core::State;
-use pontoon_model::{App, AppName, ControllerId, HostState, ProcessName, Servo};
+use pontoon_model::{App, AppName, ControllerId, HostState, MachineRole, ProcessName, Servo};
 use pontoon_proto::RequestCounts;
 use tokio::task::JoinError;
 
 use super::problems::{self, AppFacts, MachineReports, ProblemTimes};
 use crate::builds::image_updates;
 use crate::data::volumes;
+use crate::machines::controllers;
 use crate::machines::network::Graph;
 use crate::machines::problems::controllers::{ThisController, no_leader, spare_voters};
-use crate::machines::{balancers, controllers};
 use crate::peers::requests_all;
 use crate::rest::Api;
 use crate::rest::caller::Caller;
@@ -65,9 +65,11 @@ pub(crate) async fn problems(api: &Api, times: &ProblemTimes) -> Vec<Problem> {
 
 /// Only the controllers, the connected balancers and the network.
 pub(super) async fn gather_machines(api: &Api, state: &State) -> MachineReports {
-    let (controllers, balancers, network) =
-        tokio::join!(controllers::rows(api, state), balancers::connected(api), Graph::gather(api));
-    MachineReports { controllers, balancers, network, ..MachineReports::default() }
+    let (controllers, connected, network) =
+        tokio::join!(controllers::rows(api, state), api.cluster.connected_machines(), Graph::gather(api));
+    let names = |role| connected.iter().filter(|one| one.role == role).map(|one| one.name.clone()).collect();
+    let (agents, balancers) = (names(MachineRole::Agent), names(MachineRole::Balancer));
+    MachineReports { controllers, agents, balancers, network, ..MachineReports::default() }
 }
 
 /// Asks all controllers, which takes a second if one does not answer.

@@ -1,9 +1,14 @@
 //! Problems of hosts.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind, Severity};
 use pontoon_core::State;
 use pontoon_model::{Host, HostState, Timestamp};
+
+const CHECK_AGENT: &str = "check its network and `systemctl status pontoon-agent` there";
 
 pub(crate) fn all(state: &State, now: Timestamp) -> Vec<Problem> {
     if state.hosts_that_belong().next().is_none() {
@@ -21,6 +26,15 @@ pub(crate) fn all(state: &State, now: Timestamp) -> Vec<Problem> {
         ]
     };
     state.hosts_that_belong().map(|host| &**host).flat_map(of_host).flatten().chain(all_drained(state)).collect()
+}
+
+/// A new leader waits before it suspects a host, and until then the state has what was true before an outage.
+pub(crate) fn disconnected(state: &State, connected: &BTreeSet<String>) -> impl Iterator<Item = Problem> {
+    let is_missing = |host: &&Arc<Host>| host.state == HostState::Up && !connected.contains(host.name.as_str());
+    state.hosts_that_belong().filter(is_missing).map(|host| {
+        let what = "is not connected to any controller: the state of its servos is unknown";
+        problem(Warning, Kind::HostSuspect, host, what).next_step(CHECK_AGENT)
+    })
 }
 
 /// As after a drain that was interrupted.
@@ -52,7 +66,7 @@ fn silent(host: &Host) -> Option<Problem> {
             "is lost: it sends no heartbeats, and its servos are placed on other hosts if there is room",
         ),
     };
-    Some(problem(severity, kind, host, what).next_step("check its network and `systemctl status pontoon-agent` there"))
+    Some(problem(severity, kind, host, what).next_step(CHECK_AGENT))
 }
 
 fn docker_down(host: &Host) -> Option<Problem> {
