@@ -1,6 +1,7 @@
 //! Hands each change to the handler of its endpoint, after the check of rights that the router would make.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::extract::State as Context;
 use pontoon_api::data::services::{CreateService, UpdateService};
@@ -8,6 +9,7 @@ use pontoon_api::dry_run::AppChange;
 use pontoon_api::projects::{ChangeProject, NamedProject};
 use pontoon_api::query::DomainQuery;
 use pontoon_api::{ChangeEnv, Endpoint, StartBuild};
+use pontoon_core::State;
 use pontoon_model::{AppName, ProjectName, Timestamp};
 use tempfile::TempDir;
 
@@ -38,6 +40,8 @@ pub(super) struct Requests {
     caller: Caller,
     /// A caller knows only the apps that existed when it was made.
     has_new_apps: bool,
+    /// The real state.
+    before: Arc<State>,
 }
 
 impl Requests {
@@ -47,7 +51,15 @@ impl Requests {
         let store = BlobStore::open(folder.path())?;
         let fetcher = Fetcher::new(store.clone(), parts.members.peers.clone());
         let scratch = GitSync { api: Api::new(ApiParts { store, fetcher, ..parts.clone() }), ..real.clone() };
-        Ok(Self { api: Api::new(parts), scratch, _folder: folder, project, caller, has_new_apps: false })
+        Ok(Self {
+            api: Api::new(parts),
+            scratch,
+            _folder: folder,
+            project,
+            caller,
+            has_new_apps: false,
+            before: copy.get(),
+        })
     }
 
     pub(super) fn project(&self) -> &ProjectName {
@@ -141,6 +153,7 @@ impl Requests {
                 return Ok(domain_moves::await_domain(cluster, key, path, Json(body)).await?.body.notes);
             }
             AppChange::MoveDomain(body) => {
+                self.check_not_renamed(&body.from, app)?;
                 domain_moves::move_domain(cluster, caller, key, path, Json(body)).await?;
             }
             AppChange::RemoveDomain(domain) => {
@@ -174,6 +187,20 @@ impl Requests {
             }
         }
         Ok(Vec::new())
+    }
+
+    /// An app that is renamed in the file is a new one, and its visitors would find none of their files.
+    fn check_not_renamed(&self, from: &AppName, to: &AppName) -> ApiResult<()> {
+        let has_volumes = self.before.live_release(from).is_some_and(|live| !live.settings.volumes.is_empty());
+        let has_own_files = self.before.live_release(to).is_some() || self.before.volumes_of(to).is_some();
+        if !has_volumes || has_own_files {
+            return Ok(());
+        }
+        Err(ApiError::conflict(format!(
+            "{from} keeps files in volumes, and the new app {to} would start without them. Keep the name {from}. Or \
+             apply the file with both apps, copy the files with `pontoon volume export` and `pontoon volume import`, \
+             and move the domain after that"
+        )))
     }
 
     async fn set_env(&self, app: &AppName, set: BTreeMap<String, String>, stage: bool) -> ApiResult<()> {

@@ -295,6 +295,23 @@ async fn the_real_requests_are_refused_where_the_dry_run_says_so() {
 }
 
 #[tokio::test]
+async fn a_new_app_does_not_take_the_domain_of_one_with_volumes() {
+    let api = cluster(&["a"]).await;
+    let volume = ("pontoon.toml", "[volumes]\nuploads = { path = \"/data\" }\n");
+    for (app, files) in [("plain", &[PROCFILE][..]), ("wiki", &[PROCFILE, volume])] {
+        create(&api, app, "team").await;
+        let source = api.upload(app, archive(files)).await.1;
+        api.ok(TOKEN, call::start_build(&parsed(app), &from_json(json!({"source": source["digest"]})))).await;
+        let domain = from_json(json!({"domain": format!("{app}.example.org")}));
+        api.ok(TOKEN, call::add_domain(&parsed(app), &domain)).await;
+    }
+    let take = |from| json!({"move_domain": {"domain": format!("{from}.example.org"), "from": from}});
+    let plan = Plan::default().app("new").deploy("new", &[PROCFILE, volume]);
+    let refusals = plan.with("new", take("plain")).with("new", take("wiki")).refusals(&api, TOKEN).await;
+    assert!(refusals.starts_with("3: wiki keeps files in volumes") && refusals.lines().count() == 1, "{refusals}");
+}
+
+#[tokio::test]
 async fn a_domain_moves_in_one_entry_with_its_certificate_also_before_an_upgrade_is_finalized() {
     let api = Fixture::upgraded_from(7).await;
     prepare(&api, &["a"]).await;
