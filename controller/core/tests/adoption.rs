@@ -404,3 +404,29 @@ fn no_canary_takes_requests_without_the_files_of_the_live_servo() {
     assert!(matches!(scene.last_deployment().phase, Phase::Failed { reason, .. } if reason.contains("without one")));
     assert_eq!((scene.servos().len(), scene.mounts().as_str()), (1, "/app/uploads"));
 }
+
+#[test]
+fn an_app_stays_at_one_servo_while_it_has_a_loose_file_that_is_no_database() {
+    for (path, servos) in [("/app/a.db", 2), ("/app/store.json", 1)] {
+        let mut scene = Scene::new();
+        scene.write(&[path]);
+        scene.scale(2);
+        assert_eq!((scene.servos().len(), scene.mounts().as_str()), (servos, Written::LOOSE_FILES), "{path}");
+        let (process, anywhere) = (ProcessName::web(), Some(3));
+        let again = SetScale { app: shop(), process, anywhere, in_site: None, memory: None, cpu: None };
+        assert_eq!(scene.world.apply(again).is_ok(), servos == 2, "{path}");
+    }
+}
+
+#[test]
+fn no_new_volume_hides_a_part_of_one_that_has_files() {
+    let mut scene = Scene::with(volume("data", "/data"));
+    scene.write(&["/app/var"]);
+    scene.run(Restart { app: shop() });
+    for (path, is_refused) in [("/data/uploads", true), ("/app/var/uploads", true), ("/database", false)] {
+        let mut settings = volume("data", "/data");
+        settings.volumes.extend(volume("up", path).volumes);
+        let refusal = queue(&mut scene.world, &settings, None).err();
+        assert_eq!(refusal.is_some_and(|why| why.message.contains("would hide the files")), is_refused, "{path}");
+    }
+}

@@ -633,7 +633,7 @@ fn rows_of_adoption(text: &mut Samples, deployment: &Deployment) {
     let check = Some(FileCheck { deployment: Some(DeploymentId(3)), at, has_data: true });
     let files = AppFiles { last: [(ProcessName::web(), (ServoId(2), name("a")))].into(), check, is_restarting: true };
     let mount = VolumeSettings { path: "/uploads".into(), size: None };
-    let adopted = Some(AdoptedVolume { mount, paths: ["/uploads".into()].into() });
+    let adopted = Some(AdoptedVolume { app: name("web"), mount, paths: ["/uploads".into()].into() });
     let volume = Volume { created_at: at, generation: 7, has_files: true, postgres: None, adopted };
     let volumes = VolumesRow { app: name("web"), host: name("a"), volumes: [("uploads".into(), volume)].into() };
     row(text, "Volume.adopted", &volumes);

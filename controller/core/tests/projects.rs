@@ -303,6 +303,32 @@ fn a_shared_volume_is_one_folder_that_moves_with_all_services_and_outlives_them(
 }
 
 #[test]
+fn what_a_service_has_adopted_is_mounted_by_the_next_one_of_its_name() {
+    let (mut world, all, owner) = (world(), [service("a"), service("b")], name::<AppName>("shop"));
+    deploy(&mut world, &all, "1");
+    let (host, row) = (home(&world), App::clone(world.state.app(&app("a")).unwrap()));
+    let facts = HostFacts { level: NEWEST_LEVEL, ..world.state.host(&host).unwrap().facts.clone() };
+    world.apply(DescribeHost { host: host.clone(), incarnation: Incarnation(1), facts }).unwrap();
+    let kept = vec![Written { path: "/uploads".into(), ..Written::default() }];
+    let copy = SetAside { folder: format!("{}/s1", SetAside::PARENT), app: row.id, kept, ..SetAside::default() };
+    let found = [(host, WrittenOnHost { in_servos: [].into(), set_aside: vec![copy] })].into();
+    world.apply(StartVolumeTask::new(owner.clone(), VolumeAction::Adopt(Adoption::automatic(row.name)))).unwrap();
+    for step in [TaskStep::Halt, TaskStep::Found(found), TaskStep::AddVolumes, TaskStep::Adopted([].into())] {
+        let attempt = world.state.volume_task(&owner).unwrap().attempt;
+        world.apply(AdvanceVolumeTask { app: owner.clone(), attempt, step }).unwrap();
+        world.converge();
+    }
+    let volumes =
+        |world: &World| ["a", "b"].map(|one| world.state.live_release(&app(one)).unwrap().settings.volumes.len());
+    assert_eq!(volumes(&world), [1, 0]);
+
+    world.apply(DestroyProject { project: name("shop"), volumes: false }).unwrap();
+    world.converge();
+    deploy(&mut world, &all, "1");
+    assert_eq!(volumes(&world), [1, 0]);
+}
+
+#[test]
 fn passwords_outlive_the_volumes_that_were_set_aside_until_the_project_is_destroyed_again() {
     let mut world = world();
     let (variables, grant, revoke) = ([("KEY".into(), Some("1".into()))].into(), [].into(), [].into());

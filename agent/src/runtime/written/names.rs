@@ -3,7 +3,8 @@
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
-const DATABASE_ENDINGS: &str = "aof db db3 duckdb rdb sqlite sqlite3";
+use pontoon_model::Written;
+
 /// Each marks a folder whose files are one database: of PostgreSQL, MongoDB, MySQL, LevelDB and Badger.
 pub(in crate::runtime) const DATABASE_MARKS: &str = "PG_VERSION WiredTiger ibdata1 CURRENT KEYREGISTRY";
 /// SQLite's files beside a database.
@@ -37,7 +38,7 @@ pub(crate) fn has_ending(path: &Path, endings: &str) -> bool {
 }
 
 pub(crate) fn is_database(path: &Path) -> bool {
-    has_ending(path, DATABASE_ENDINGS) || path.file_name().is_some_and(|name| is_one_of(name, DATABASE_MARKS))
+    has_ending(path, Written::DATABASE_ENDINGS) || path.file_name().is_some_and(|name| is_one_of(name, DATABASE_MARKS))
 }
 
 /// As in `wp-content`, `user_uploads` and `.data`.

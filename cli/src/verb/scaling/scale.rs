@@ -100,16 +100,32 @@ pub async fn run(session: &Session, args: ScaleArgs) -> anyhow::Result<()> {
         last = session.client.send(call::set_scale(&app, change)).await?;
     }
     note_autoscaling(&session.client, &app, &changes).await;
-    let processes: Vec<ProcessName> =
-        changes.into_iter().map(|change| change.process.unwrap_or_else(ProcessName::web)).collect();
-    // A new size starts a deployment; then wait for that.
-    if args.wait.no_wait || last.deployment.is_some() {
+    let processes =
+        Vec::from_iter(changes.iter().map(|change| change.process.clone().unwrap_or_else(ProcessName::web)));
+    if args.wait.no_wait {
         return wait::change(session, &app, last, &args.wait, "scale is set").await;
+    }
+    // A new size starts a deployment; then wait for that.
+    if last.deployment.is_some() {
+        wait::change(session, &app, last, &args.wait, "scale is set").await?;
+        return check_still_set(&session.client, &app, &changes).await;
     }
     let on_interrupt = format!("scaling continues in the cluster; `pontoon ps --app {app}` shows its progress");
     let message = wait::unless_interrupted(until_scaled(&session.client, &app, &processes), &on_interrupt).await?;
+    check_still_set(&session.client, &app, &changes).await?;
     note_shared_files(&session.client, &app).await;
     Ok(output::print(session.format, &last, |_| message)?)
+}
+
+/// The cluster goes back to one servo if it finds files that several cannot share. Asking again gets the reason.
+async fn check_still_set(client: &Client, app: &AppName, changes: &[SetScale]) -> anyhow::Result<()> {
+    let scale = client.send(call::show_app(app)).await?.scale;
+    for change in changes.iter().filter(|change| change.count > Some(1)) {
+        if scale.get(&change.process.clone().unwrap_or_else(ProcessName::web)).map(total) == Some(1) {
+            client.send(call::set_scale(app, change)).await?;
+        }
+    }
+    Ok(())
 }
 
 /// The files of an only servo become a volume before the second one starts.

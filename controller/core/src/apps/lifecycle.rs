@@ -96,6 +96,7 @@ impl State {
             self.close_previews(&app.name);
             self.git.remove(&app.name);
         }
+        self.record_adopted(&app.name);
         if self.group_of(&app.name).is_none() {
             self.release_volumes(&app.name);
         }
@@ -141,6 +142,9 @@ impl State {
                 "{} is a service, and two of its servos would write to the same files; give it more --memory instead",
                 app.name
             )));
+        }
+        if scale.count.total() > old.count.total().max(1) {
+            self.check_may_grow(&app.name)?;
         }
         let resized = scale.size != old.size;
         let grows = scale.count.total() > old.count.total() || scale.size.memory > old.size.memory;

@@ -101,6 +101,9 @@ impl State {
             crate::data::volume_replica::check_sites(self, &app.name)?;
         }
         self.check_adopted(&app.name, settings)?;
+        if self.header.feature_level >= crate::level::ADOPTION {
+            self.check_not_nested(&app.name, settings)?;
+        }
         self.check_grant(&app.name, settings)?;
         check_rules(&settings.autoscale)?;
         self.check_initial_scale(app, &settings.initial_scale)

@@ -97,6 +97,8 @@ pub struct Volume {
 /// What the live release knew of an adopted volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AdoptedVolume {
+    /// The services of a group have their volumes in one row.
+    pub app: AppName,
     pub mount: VolumeSettings,
     pub paths: BTreeSet<String>,
 }

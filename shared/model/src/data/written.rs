@@ -29,6 +29,8 @@ impl Written {
     pub const LOOSE_FILES: &str = "/.pontoon/files";
     /// The path of the place that stands for all loose files beyond those that are listed.
     pub const ELSEWHERE: &str = "/";
+    /// Separated by spaces.
+    pub const DATABASE_ENDINGS: &str = "aof db db3 duckdb rdb sqlite sqlite3";
 
     pub fn is_below(&self, folder: &str) -> bool {
         Path::new(&self.path).starts_with(folder)

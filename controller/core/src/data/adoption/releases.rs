@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pontoon_model::{
-    AdoptedVolume, App, AppName, Deployment, HostName, Release, ReleaseNumber, ReleaseSettings, VolumeSettings,
+    AdoptedVolume, App, AppName, Count, Deployment, HostName, Release, ReleaseNumber, ReleaseSettings, VolumeSettings,
     VolumesRow, Written,
 };
 
@@ -48,9 +48,10 @@ fn carry(live: &ReleaseSettings, next: &mut ReleaseSettings, row: Option<&Volume
 }
 
 /// The volumes that a removed app of this name had adopted.
-fn of_former_app(row: &VolumesRow) -> ReleaseSettings {
+fn of_former_app(row: &VolumesRow, app: &AppName) -> ReleaseSettings {
     let mut settings = ReleaseSettings::default();
-    for (name, adopted) in row.volumes.iter().filter_map(|(name, volume)| Some((name, volume.adopted.as_ref()?))) {
+    let all = row.volumes.iter().filter_map(|(name, volume)| Some((name, volume.adopted.as_ref()?)));
+    for (name, adopted) in all.filter(|(_, adopted)| adopted.app == *app) {
         add(&mut settings, name, adopted.mount.clone());
         settings.adopted.insert(name.clone(), adopted.paths.clone());
     }
@@ -60,27 +61,30 @@ fn of_former_app(row: &VolumesRow) -> ReleaseSettings {
 impl State {
     /// For an app that is being removed. No source names its adopted volumes, so the next app would not mount them.
     pub(crate) fn record_adopted(&mut self, app: &AppName) {
-        let Some((live, row)) = self.live_release(app).zip(self.volumes_of(app)) else { return };
+        let owner = self.data_owner(app).clone();
+        let Some((live, row)) = self.live_release(app).zip(self.volumes_of(&owner)) else { return };
         let mut changed = VolumesRow::clone(row);
         for (name, volume) in &mut changed.volumes {
             let known = live.settings.volumes.get(name).cloned().zip(live.settings.adopted.get(name).cloned());
-            volume.adopted = known.map(|(mount, paths)| AdoptedVolume { mount, paths });
+            let of_other = volume.adopted.take().filter(|adopted| adopted.app != *app);
+            volume.adopted = known.map(|(mount, paths)| AdoptedVolume { app: app.clone(), mount, paths }).or(of_other);
         }
         if changed != **row {
-            self.put_volumes(app, Some(changed));
+            self.put_volumes(&owner, Some(changed));
         }
     }
 
     /// Gives a release that is about to be deployed the adopted volumes of the live one.
     pub(crate) fn carry_adopted(&mut self, app: &AppName, number: ReleaseNumber) {
         let Some(next) = self.release(app, number) else { return };
-        let inherited = self.volumes_of(app).map(|row| of_former_app(row)).unwrap_or_default();
+        let row = self.volumes_of(self.data_owner(app)).map(|row| &**row);
+        let inherited = row.map(|row| of_former_app(row, app)).unwrap_or_default();
         let live = self.live_release(app).map_or(&inherited, |live| &live.settings);
         if live.adopted.is_empty() && next.settings.adopted.is_empty() {
             return;
         }
         let mut settings = next.settings.clone();
-        carry(live, &mut settings, self.volumes_of(self.data_owner(app)).map(|row| &**row));
+        carry(live, &mut settings, row);
         if settings != next.settings {
             self.put_release(Release { settings, ..Release::clone(next) });
         }
@@ -105,6 +109,27 @@ impl State {
             }
         }
         Ok(())
+    }
+
+    /// Refuses further servos while the app has a loose file that they cannot share.
+    pub(crate) fn check_may_grow(&self, app: &AppName) -> Result<(), Rejected> {
+        let Some(path) = self.live_release(app).and_then(|live| unshared_file(&live.settings)) else { return Ok(()) };
+        Err(Rejected::conflict(format!(
+            "{app} stays at one servo: it keeps {} among its code, and each servo that saves such a file by renaming \
+             another would get its own version. Let the app write it into a folder of its own, copy it there with \
+             `pontoon run`, and remove the volume that has it now; see `pontoon volume show --app {app}`",
+            pontoon_model::list_paths([path])
+        )))
+    }
+
+    /// Takes back the scale that an adoption was due for, if its files turn out to rule that out.
+    pub(super) fn keep_single(&mut self, name: &AppName) {
+        let is_growing = |app: &&Arc<App>| super::is_automatic(self, app) && self.check_may_grow(name).is_err();
+        let Some(mut app) = self.app(name).filter(is_growing).map(|app| App::clone(app)) else { return };
+        for scale in app.scale.values_mut().filter(|scale| scale.count.total() > 1) {
+            scale.count = Count::anywhere(1);
+        }
+        self.put_app(app);
     }
 
     /// Adds the volumes for these places to the live release, and to the one that is being deployed.
@@ -240,6 +265,16 @@ impl State {
             self.change_files(name, |files| files.is_restarting = true);
         }
     }
+}
+
+/// Servos have links to loose files. A database follows its link, but other files are often saved by a rename.
+fn unshared_file(settings: &ReleaseSettings) -> Option<&String> {
+    let (name, _) = settings.volumes.iter().find(|(_, volume)| volume.path == Written::LOOSE_FILES)?;
+    let is_database = |path: &String| {
+        let ending = path.rsplit_once('.').map(|(_, ending)| ending);
+        Written::DATABASE_ENDINGS.split(' ').any(|known| Some(known) == ending)
+    };
+    settings.adopted.get(name)?.iter().find(|path| !is_database(path))
 }
 
 fn add(settings: &mut ReleaseSettings, name: &str, volume: VolumeSettings) {

@@ -225,6 +225,7 @@ impl State {
             self.put_volumes(&owner, Some(changed));
         }
         self.note_found(adoption, hosts);
+        self.keep_single(&app.name);
         let check = FileCheck { deployment: app.deployment, at, has_data: false };
         self.change_files(&app.name, |files| files.check = Some(check));
         let is_halted = self.volume_task(&owner).is_some_and(|task| task.halted);

@@ -1,5 +1,7 @@
 //! Volumes. Each app or group has all of its volumes on one host: that of the first servo that uses one.
 
+use std::path::Path;
+
 use pontoon_model::{
     AppName, HostName, HostState, Leftover, Location, ReleaseNumber, ReleaseSettings, Servo, Timestamp, Volume,
     VolumeSettings, VolumesRow,
@@ -61,6 +63,27 @@ impl State {
         Ok(())
     }
 
+    /// Refuses settings that mount a new volume inside one with files. It would hide those at its path.
+    pub(crate) fn check_not_nested(&self, app: &AppName, settings: &ReleaseSettings) -> Result<(), Rejected> {
+        let Some((live, row)) = self.live_release(app).zip(self.volumes_of(self.data_owner(app))) else {
+            return Ok(());
+        };
+        let stays = |name: &String| live.settings.adopted.contains_key(name) || settings.volumes.contains_key(name);
+        let has_files = |name: &String| row.volumes.get(name).is_some_and(|volume| volume.has_files);
+        let outer = Vec::from_iter(live.settings.volumes.iter().filter(|(name, _)| stays(name) && has_files(name)));
+        let new = settings.volumes.iter().filter(|(name, _)| !row.volumes.contains_key(*name));
+        for (new, VolumeSettings { path, .. }) in new.filter(|(_, volume)| !live.settings.has_mount_at(&volume.path)) {
+            if let Some((old, around)) = outer.iter().rfind(|(_, one)| Path::new(path).starts_with(&one.path)) {
+                return Err(Rejected::conflict(format!(
+                    "{path} is in the volume {old} at {} already, and the new, empty volume {new} would hide the files \
+                     that {app} has there; leave {new} out, or give it a path outside {}",
+                    around.path, around.path
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Records that the volumes of a running servo exist.
     pub(crate) fn note_mounted(&mut self, servo: &Servo) {
         let row = self.volumes_of(self.data_owner(&servo.app));
@@ -113,7 +136,6 @@ impl State {
     pub(crate) fn release_volumes(&mut self, app: &AppName) {
         self.end_volume_task(app, Some("the app was destroyed".into()));
         self.record_last_setup(app);
-        self.record_adopted(app);
         self.dissolve_members(app, "the service was destroyed");
         self.remove_replication(app);
         let is_service = self.service(app).is_some();
