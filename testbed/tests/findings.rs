@@ -26,6 +26,10 @@ def upload(name):
     pathlib.Path("photos/2027", name).write_text(name)
     return os.environ["PONTOON_HOST"]
 
+def save():
+    pathlib.Path("notes.tmp").write_text("notes")
+    os.replace("notes.tmp", "notes.json")
+
 def mail():
     return os.environ["MAIL_KEY"]
 
@@ -273,4 +277,17 @@ fn services_that_are_empty_or_unused_are_named_until_they_are_not() -> Result<()
         shop.until_found("")?;
     }
     Ok(())
+}
+
+#[test]
+fn an_adopted_file_that_is_saved_by_a_rename_is_no_finding() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[("photos/shipped", "shipped")])? else { return Ok(()) };
+    shop.until_found("")?;
+    shop.get("/do/save")?;
+    shop.follow(&shop.until_found("no_volume:/app/notes.json")?["no_volume:/app/notes.json"])?;
+    shop.until_found("")?;
+    shop.get("/do/save")?;
+    // Once this is found, the other file has been seen too.
+    shop.get("/do/upload/first")?;
+    shop.until_found("no_volume:/app/photos").map(drop)
 }
