@@ -197,9 +197,9 @@ impl Requests {
             return Ok(());
         }
         Err(ApiError::conflict(format!(
-            "{from} keeps files in volumes, and the new app {to} would start without them. Keep the name {from}. Or \
-             apply the file with both apps, copy the files with `pontoon volume export` and `pontoon volume import`, \
-             and move the domain after that"
+            "{from} keeps files in volumes, and the new app {to} would start without them. Keep the name {from}, \
+             since an app cannot be renamed. If {to} is meant to start empty, apply the file with the domain still at \
+             {from}, and move the domain after that"
         )))
     }
 

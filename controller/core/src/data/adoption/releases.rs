@@ -113,11 +113,14 @@ impl State {
 
     /// Refuses further servos while the app has a loose file that they cannot share.
     pub(crate) fn check_may_grow(&self, app: &AppName) -> Result<(), Rejected> {
-        let Some(path) = self.live_release(app).and_then(|live| unshared_file(&live.settings)) else { return Ok(()) };
+        let Some((volume, path)) = self.live_release(app).and_then(|live| unshared_file(&live.settings)) else {
+            return Ok(());
+        };
         Err(Rejected::conflict(format!(
             "{app} stays at one servo: it keeps {} among its code, and each servo that saves such a file by renaming \
-             another would get its own version. Let the app write it into a folder of its own, copy it there with \
-             `pontoon run`, and remove the volume that has it now; see `pontoon volume show --app {app}`",
+             another would get its own version. To share it, run `pontoon maintenance on --app {app}`, and deploy the \
+             app with a folder for it under [volumes] in pontoon.toml. Copy the file there with `pontoon run cp`. \
+             Once the app has its data, run `pontoon volume remove {volume} --app {app}`, and end the maintenance",
             pontoon_model::list_paths([path])
         )))
     }
@@ -268,13 +271,13 @@ impl State {
 }
 
 /// Servos have links to loose files. A database follows its link, but other files are often saved by a rename.
-fn unshared_file(settings: &ReleaseSettings) -> Option<&String> {
+fn unshared_file(settings: &ReleaseSettings) -> Option<(&String, &String)> {
     let (name, _) = settings.volumes.iter().find(|(_, volume)| volume.path == Written::LOOSE_FILES)?;
     let is_database = |path: &String| {
         let ending = path.rsplit_once('.').map(|(_, ending)| ending);
         Written::DATABASE_ENDINGS.split(' ').any(|known| Some(known) == ending)
     };
-    settings.adopted.get(name)?.iter().find(|path| !is_database(path))
+    Some((name, settings.adopted.get(name)?.iter().find(|path| !is_database(path))?))
 }
 
 fn add(settings: &mut ReleaseSettings, name: &str, volume: VolumeSettings) {
