@@ -7,6 +7,7 @@ use pontoon_api::apps::findings::Findings;
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::skip::{python_or_skip, root_or_skip};
 use pontoon_testbed::{Cluster, Options, app, until};
+use serde_json::Value;
 
 /// Serves its own folder. It prints nothing about its connections, which last a moment.
 const SERVER: &str = r#"
@@ -290,4 +291,24 @@ fn an_adopted_file_that_is_saved_by_a_rename_is_no_finding() -> Result<()> {
     // Once this is found, the other file has been seen too.
     shop.get("/do/upload/first")?;
     shop.until_found("no_volume:/app/photos").map(drop)
+}
+
+#[test]
+fn files_outside_volumes_are_missing_from_the_backups_until_they_are_adopted() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[("photos/shipped", "shipped")])? else { return Ok(()) };
+    shop.until_found("")?;
+    shop.get("/do/upload/first")?;
+    shop.until_found("no_volume:/app/photos")?;
+    let target = tempfile::tempdir()?;
+    let refusal = shop.0.run(&["backup", "set", &target.path().to_string_lossy()])?.failed(1)?;
+    ensure!(refusal.contains("no snapshot has what it has written to /app/photos"), "{refusal}");
+    let problem = || -> Result<Option<Value>> {
+        let status: Value = serde_json::from_str(&shop.0.run(&["status", "-o", "json"])?.stdout)?;
+        let mut problems = status["problem_details"].as_array().context("no problems")?.iter();
+        Ok(problems.find(|problem| problem["kind"] == "data_not_in_target").cloned())
+    };
+    let found = problem()?.context("status does not name the files")?;
+    ensure!(found["severity"] == "critical", "{found}");
+    shop.follow(found["next_step"].as_str().context("it has no next step")?)?;
+    until("the end of the problem", PATIENCE, || problem()?.map_or(Ok(()), |left| Err(anyhow::anyhow!("{left}"))))
 }

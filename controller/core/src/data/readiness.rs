@@ -3,15 +3,16 @@
 //! A rescue knows only what the latest state in the target lists. So a copy counts once the leader has stored a state
 //! that lists it, and until a check finds it missing.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pontoon_model::Readiness::{Copying, Excluded, Missing, Pending, Stored};
 use pontoon_model::{
-    AppName, BackupsRow, Digest, Readiness, Release, RescuePart, RescuePartKind as Kind, StoredData, StoredState,
-    Timestamp, VolumeAction, VolumesRow,
+    App, AppName, BackupsRow, Digest, Fate, Readiness, Release, RescuePart, RescuePartKind as Kind, StoredData,
+    StoredState, Timestamp, VolumeAction, VolumesRow, list_paths,
 };
 
-use super::{rescue, volumes};
+use super::{adoption, rescue, volumes};
 use crate::level;
 use crate::state::State;
 
@@ -24,8 +25,11 @@ const STATE_STORED_WITHIN: Duration = Duration::from_secs(35);
 
 const FOLLOW: &str = "`pontoon backup show` follows the copy";
 
+/// The paths of the data that live servos have outside volumes, as their hosts report them.
+pub type WrittenPaths = BTreeMap<AppName, BTreeSet<String>>;
+
 /// All parts of the cluster; none without a backup target.
-pub fn parts(state: &State, now: Timestamp) -> Vec<RescuePart> {
+pub fn parts(state: &State, written: &WrittenPaths, now: Timestamp) -> Vec<RescuePart> {
     let Some(row) = state.backups() else { return Vec::new() };
     let assumed;
     let stored = match row.stored.as_ref() {
@@ -41,6 +45,7 @@ pub fn parts(state: &State, now: Timestamp) -> Vec<RescuePart> {
     let mut parts = vec![target.cluster_state()];
     parts.extend((state.feature_level() >= level::RESCUE).then(|| kit(row)));
     parts.extend(state.volumes().filter(|row| !row.volumes.is_empty()).map(|row| target.data(row)));
+    parts.extend(state.apps().filter_map(|app| outside_volumes(state, app, written)));
     parts.extend(live_releases(state).map(|release| target.build(release)));
     parts
 }
@@ -135,6 +140,31 @@ fn kit(row: &BackupsRow) -> RescuePart {
         ),
     };
     verdict.about(Kind::Kit, None)
+}
+
+/// No snapshot has what is still in a container, or is set aside for a decision.
+fn outside_volumes(state: &State, app: &App, written: &WrittenPaths) -> Option<RescuePart> {
+    let name = &app.name;
+    let in_servos = written.get(name).into_iter().flatten().filter(|path| !adoption::is_adopted(state, name, path));
+    let set_aside = adoption::set_aside_of(state, app).map(|(_, copy)| copy);
+    let undecided = set_aside.filter(|copy| matches!(copy.fate, Fate::Waiting | Fate::Undecided));
+    let paths = BTreeSet::from_iter(undecided.flat_map(|copy| &copy.kept).map(|place| &place.path).chain(in_servos));
+    if paths.is_empty() {
+        return None;
+    }
+    let why = format!("no snapshot has what it has written to {}", list_paths(paths));
+    if state.adoption_of(name).is_some() {
+        return Some(
+            Verdict::new(Pending, format!("{why}; that is moving into a volume")).about(Kind::Files, Some(name)),
+        );
+    }
+    let first = if state.feature_level() < level::ADOPTION { "after `pontoon upgrade --finalize`, " } else { "" };
+    let next_step = format!(
+        "{first}`pontoon volume adopt --app {name}` keeps that in a volume; or dismiss the finding {}PATH if it does \
+         not matter",
+        adoption::FINDING
+    );
+    Some(Verdict::new(Missing, why).next_step(next_step).about(Kind::Files, Some(name)))
 }
 
 struct Target<'a> {

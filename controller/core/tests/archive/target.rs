@@ -27,7 +27,7 @@ fn store_state(world: &mut World, has_bundles: bool) {
 }
 
 fn part(world: &World, kind: RescuePartKind) -> RescuePart {
-    readiness::parts(&world.state, world.now).into_iter().find(|part| part.kind == kind).unwrap()
+    readiness::parts(&world.state, &[].into(), world.now).into_iter().find(|part| part.kind == kind).unwrap()
 }
 
 fn database(world: &World) -> RescuePart {
@@ -79,7 +79,7 @@ fn shown(world: &World) -> Vec<RestorableRange> {
 #[test]
 fn a_database_that_is_older_than_the_target_is_a_problem_until_a_rescue_would_find_it() {
     let mut world = with_backup_on_host();
-    assert_eq!(readiness::parts(&world.state, world.now), []);
+    assert_eq!(readiness::parts(&world.state, &[].into(), world.now), []);
     set_target(&mut world, backups::URL);
     archive_to_best_place(&mut world);
     assert_eq!((database(&world).state, database(&world).data_at), (Copying, None), "WAL alone restores nothing");

@@ -2,7 +2,10 @@
 
 use pontoon_api::observability::usage::UnkeptFiles;
 use pontoon_core::State;
-use pontoon_model::ProcessName;
+use pontoon_core::data::adoption;
+use pontoon_core::data::readiness::WrittenPaths;
+use pontoon_model::{ProcessName, Servo, ServoId, Written};
+use pontoon_proto::observed::Observed;
 use pontoon_proto::{HostUsage, ReportedUsage};
 
 use crate::rest::Api;
@@ -16,6 +19,29 @@ pub(crate) fn reported(state: &State, reports: &[ReportedUsage]) -> Vec<UnkeptFi
     reports.iter().flat_map(|report| unkept_in(state, &report.usage)).collect()
 }
 
+/// The data that live servos have outside volumes, without what is disposable.
+pub(crate) fn written<'a>(
+    state: &'a State,
+    reports: &'a [ReportedUsage],
+) -> impl Iterator<Item = (&'a Servo, &'a Written)> {
+    let of_servo = |(id, observed): (&ServoId, &'a Observed)| {
+        let servo = state.servo(*id).filter(|servo| state.is_live(servo) && state.keeps_files_for(servo).is_some())?;
+        let app = state.app(&servo.app)?;
+        Some(
+            observed.written.iter().filter(|place| !adoption::is_disposable(app, place)).map(|place| (&**servo, place)),
+        )
+    };
+    reports.iter().flat_map(|report| &report.usage.observed).filter_map(of_servo).flatten()
+}
+
+pub(crate) fn written_paths(state: &State, reports: &[ReportedUsage]) -> WrittenPaths {
+    let mut paths = WrittenPaths::new();
+    for (servo, place) in written(state, reports) {
+        paths.entry(servo.app.clone()).or_default().insert(place.path.clone());
+    }
+    paths
+}
+
 /// Without those of one-off servos, which no deployment replaces.
 pub(crate) fn unkept_in(state: &State, usage: &HostUsage) -> impl Iterator<Item = UnkeptFiles> {
     usage.unkept.iter().filter_map(|(id, paths)| {
@@ -25,7 +51,7 @@ pub(crate) fn unkept_in(state: &State, usage: &HostUsage) -> impl Iterator<Item 
             app: servo.app.clone(),
             paths: paths.clone(),
             set_aside: state.keeps_files_for(servo).is_some(),
-            is_adopted: state.app(&servo.app).is_some_and(|app| pontoon_core::data::adoption::is_automatic(state, app)),
+            is_adopted: state.app(&servo.app).is_some_and(|app| adoption::is_automatic(state, app)),
         })
     })
 }

@@ -36,6 +36,7 @@ pub(crate) struct MachineReports {
     pub(crate) old_base_images: apps::maintenance::OldBaseImages,
     pub(crate) unkept: Vec<pontoon_api::observability::usage::UnkeptFiles>,
     pub(crate) written: super::outages::written::WrittenFiles,
+    pub(crate) written_paths: pontoon_core::data::readiness::WrittenPaths,
     pub(crate) tag_checks: image_updates::TagChecks,
     pub(crate) network: Graph,
     /// Finding these needs the sealing keys.
@@ -98,7 +99,7 @@ pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts,
         problems.extend(git_sync::problems::all(state, &app.name));
         problems.extend(replication::problems::all(state, &app.name));
     }
-    problems.extend(backup::problems::of_apps(state, facts.apps, now));
+    problems.extend(backup::problems::of_apps(state, facts.apps, &reports.written_paths, now));
     backup::problems::explain_rescue(state, &mut problems);
     problems
 }

@@ -83,13 +83,14 @@ async fn gather(api: &Api, state: &State) -> MachineReports {
     let volumes = state.volumes().flat_map(|row| volumes::describe::volumes(state, row, &usage)).collect();
     let tag_checks = image_updates::tag_checks(&usage);
     let unkept = crate::apps::unkept::reported(state, &usage);
+    let written_paths = crate::apps::unkept::written_paths(state, &usage);
     let old_base_images = crate::apps::maintenance::old_base_images(usage);
     let mut responses: BTreeMap<AppName, RequestCounts> = BTreeMap::new();
     for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {
         responses.entry(row.app).or_default().add(&row.windows[2]);
     }
     let conflicts = super::conflicts::all(&api.cluster, state);
-    MachineReports { conflicts, responses, volumes, old_base_images, unkept, tag_checks, ..machines }
+    MachineReports { conflicts, responses, volumes, old_base_images, unkept, written_paths, tag_checks, ..machines }
 }
 
 fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, reports: &MachineReports) -> Status {

@@ -53,6 +53,8 @@ pub enum RescuePartKind {
     Volumes,
     /// All volumes of a compose group.
     Group,
+    /// The data that an app has written outside its volumes.
+    Files,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -96,6 +98,7 @@ impl RescuePart {
             RescuePartKind::Database => format!("the database {name}"),
             RescuePartKind::Volumes => format!("the volumes of {name}"),
             RescuePartKind::Group => format!("the volumes of the compose group {name}"),
+            RescuePartKind::Files => format!("the files of {name} outside volumes"),
         }
     }
 

@@ -38,6 +38,11 @@ pub fn disposable(app: &App) -> impl Iterator<Item = &str> {
     app.dismissed.iter().filter_map(|id| id.strip_prefix(FINDING))
 }
 
+/// A loose file that is saved by a rename is outside its volume again, until the next snapshot or servo needs it.
+pub fn is_adopted(state: &State, app: &AppName, path: &str) -> bool {
+    state.live_release(app).is_some_and(|live| live.settings.adopted.values().any(|paths| paths.contains(path)))
+}
+
 /// Whether the app's data is adopted without anybody asking. So far it has at most one servo of each process type, so
 /// there is only one version of its files.
 pub fn is_automatic(state: &State, app: &App) -> bool {

@@ -14,7 +14,7 @@ pub fn check(cluster: &mut Cluster, state: &State) {
     // Earlier levels only estimate what the target holds.
     let Some(row) = state.backups().filter(|_| state.feature_level() >= level::STORED_STATE) else { return };
     let target = cluster.targets.get(&row.target.url).cloned().unwrap_or_default();
-    let parts = readiness::parts(state, cluster.now);
+    let parts = readiness::parts(state, &[].into(), cluster.now);
     for found in false_promises(&parts, &target, &row.target, cluster.now) {
         cluster.breaks("a rescue brings back what the cluster calls stored", found);
     }

@@ -27,7 +27,9 @@ const CHECK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(12);
 /// Bounds of the time from one backup to the next.
 const EVERY: std::ops::RangeInclusive<Duration> = Duration::from_secs(900)..=Duration::from_secs(31 * 24 * 3600);
 
-pub(crate) async fn show(Context(cluster): Context<Cluster>, Snapshot(state): Snapshot) -> Json<Option<Backups>> {
+pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Option<Backups>> {
+    let usage = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
+    let written = crate::apps::unkept::written_paths(&state, &usage);
     let to_response = |row: &std::sync::Arc<BackupsRow>| {
         let BackupsRow { target, progress, latest_error, check, kit_saved_at, .. } = BackupsRow::clone(row);
         let of_apps = state.copies().filter_map(|row| snapshot_missing(&state, &row.app));
@@ -52,7 +54,7 @@ pub(crate) async fn show(Context(cluster): Context<Cluster>, Snapshot(state): Sn
             check_asked: check.asked.map(|at| at.0),
             checked_at: check.files_at.map(|at| at.0),
             findings: findings.map(|problem| problem.message).collect(),
-            rescue: readiness::parts(&state, cluster.feed.now()),
+            rescue: readiness::parts(&state, &written, api.cluster.feed.now()),
             only_here: restorable::only_in_target(&state),
         }
     };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
-use pontoon_core::data::readiness;
+use pontoon_core::data::readiness::{self, WrittenPaths};
 use pontoon_model::operations::Kind as OperationKind;
 use pontoon_model::{App, BackupsRow, RescuePart, RescuePartKind, Timestamp};
 
@@ -29,22 +29,23 @@ pub(crate) fn all(state: &State, now: Timestamp) -> Vec<Problem> {
     }
     let mut problems = of_check(state, row);
     problems.extend(overdue_backup(row, now).into_iter().chain(not_taken_over(state, row)));
-    problems.extend(readiness::parts(state, now).iter().filter(|part| part.name.is_none()).filter_map(of_part));
+    let parts = readiness::parts(state, &WrittenPaths::new(), now);
+    problems.extend(parts.iter().filter(|part| part.name.is_none()).filter_map(of_part));
     problems
 }
 
 /// What a rescue would not bring back of these apps.
-pub(crate) fn of_apps(state: &State, apps: &[&Arc<App>], now: Timestamp) -> Vec<Problem> {
+pub(crate) fn of_apps(state: &State, apps: &[&Arc<App>], written: &WrittenPaths, now: Timestamp) -> Vec<Problem> {
     if !state.is_target_open() {
         return Vec::new();
     }
-    let builds = BTreeSet::from_iter(apps.iter().map(|app| &app.name));
+    let own = BTreeSet::from_iter(apps.iter().map(|app| &app.name));
     let owners = BTreeSet::from_iter(apps.iter().map(|app| state.data_owner(&app.name)));
     let is_meant = |part: &&RescuePart| {
-        let names = if part.kind == RescuePartKind::Build { &builds } else { &owners };
+        let names = if matches!(part.kind, RescuePartKind::Build | RescuePartKind::Files) { &own } else { &owners };
         part.name.as_ref().is_some_and(|name| names.contains(name))
     };
-    readiness::parts(state, now).iter().filter(is_meant).filter_map(of_part).collect()
+    readiness::parts(state, written, now).iter().filter(is_meant).filter_map(of_part).collect()
 }
 
 fn of_part(part: &RescuePart) -> Option<Problem> {
@@ -53,6 +54,7 @@ fn of_part(part: &RescuePart) -> Option<Problem> {
         RescuePartKind::State => (Kind::StateNotInTarget, "a rescue would not bring back the cluster as it is"),
         RescuePartKind::Kit => (Kind::RecoveryKitNotSaved, "no rescue is possible without the recovery kit"),
         RescuePartKind::Build => (Kind::BuildNotInTarget, "a rescue would not bring back its build"),
+        RescuePartKind::Files => (Kind::DataNotInTarget, "a rescue would not bring back its files outside volumes"),
         _ if part.data_at.is_some() => (Kind::DataNotInTarget, "a rescue would not bring back all of its data"),
         _ => (Kind::DataNotInTarget, "a rescue would not bring back its data"),
     };

@@ -44,15 +44,10 @@ fn has_volume_for(case: &Case<'_>, written: &Written) -> bool {
     volumes.any(|volume| written.is_below(&volume.path) || (written.is_loose && volume.path == Written::LOOSE_FILES))
 }
 
-/// A loose file that is saved by a rename is outside its volume again, until the next snapshot or servo needs it.
-fn is_adopted(case: &Case<'_>, written: &Written) -> bool {
-    let mut adopted = case.release().into_iter().flat_map(|release| release.settings.adopted.values());
-    written.is_loose && adopted.any(|paths| paths.contains(&written.path))
-}
-
 fn places<'a>(case: &'a Case<'_>) -> Vec<Place<'a>> {
     let live = case.all_observed().flat_map(|observed| &observed.written);
-    let live = live.filter(|written| !is_adopted(case, written)).chain(leaving(case));
+    let live =
+        live.filter(|written| !adoption::is_adopted(case.state, &case.app.name, &written.path)).chain(leaving(case));
     let kept = set_aside(case).flat_map(|record| &record.kept);
     let mut places = BTreeMap::new();
     for (written, is_set_aside) in live.map(|written| (written, false)).chain(kept.map(|written| (written, true))) {

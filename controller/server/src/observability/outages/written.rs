@@ -19,13 +19,9 @@ pub(crate) struct WrittenFiles(BTreeMap<AppName, BTreeMap<HostName, BTreeSet<Str
 impl WrittenFiles {
     pub(super) fn of(state: &State, reports: &[ReportedUsage]) -> Self {
         let mut found = Self::default();
-        for (id, observed) in reports.iter().flat_map(|report| &report.usage.observed) {
-            let servo = state.servo(*id).filter(|servo| state.is_live(servo) && state.keeps_files_for(servo).is_some());
-            let Some((servo, app)) = servo.and_then(|servo| Some((servo, state.app(&servo.app)?))) else { continue };
-            for place in observed.written.iter().filter(|place| !adoption::is_disposable(app, place)) {
-                let hosts = found.0.entry(app.name.clone()).or_default();
-                hosts.entry(servo.host.clone()).or_default().insert(place.path.clone());
-            }
+        for (servo, place) in crate::apps::unkept::written(state, reports) {
+            let hosts = found.0.entry(servo.app.clone()).or_default();
+            hosts.entry(servo.host.clone()).or_default().insert(place.path.clone());
         }
         found
     }
