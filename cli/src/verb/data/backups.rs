@@ -152,7 +152,7 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
     if format == Format::Table {
         // On stderr, so that stdout has only the passphrase.
         output::note(&format!("the cluster stores a backup in {} every {}", settings.url, exactly(every)));
-        output::note(&match write_kit(session).await {
+        output::note(&match write_kit(session, &set.passphrase).await {
             Ok(path) => format!(
                 "the recovery kit is in {}: with it, `pontoon rescue` rebuilds the cluster. Copy it to a safe place, such as a password \
                  manager, then run `pontoon backup kit --saved`. It also has this passphrase, without which no backup can be decrypted:",
@@ -182,16 +182,28 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
 }
 
 /// Beside the logins, not in the current folder, from which it might be deployed or committed.
-async fn write_kit(session: &Session) -> anyhow::Result<PathBuf> {
+async fn write_kit(session: &Session, passphrase: &str) -> anyhow::Result<PathBuf> {
     let kit = session.client.send(call::show_recovery_kit()).await?;
     let name = Path::new(&kit.name).file_name().context("the controller has sent no file name")?;
     let path = Contexts::default_path()?.with_file_name(name);
+    if let Some(former) = keep_former_kit(&path, passphrase).context("cannot keep the former kit")? {
+        output::note(&format!("the kit with the passphrase of the earlier backups is now {}", former.display()));
+    }
     let writing = path
         .parent()
         .map_or(Ok(()), std::fs::create_dir_all)
         .and_then(|()| file::replace(&path, kit.text.as_bytes(), 0o600));
     writing.with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)
+}
+
+/// A cluster forgets its passphrase when backups are turned off, so this file may be all that opens those backups.
+fn keep_former_kit(path: &Path, passphrase: &str) -> std::io::Result<Option<PathBuf>> {
+    if !path.try_exists()? || std::fs::read_to_string(path)?.contains(passphrase) {
+        return Ok(None);
+    }
+    let former = path.with_added_extension(pontoon_kit::clock::unix_millis().to_string());
+    std::fs::rename(path, &former).map(|()| Some(former))
 }
 
 /// Asks for a backup, and waits until it is stored or has failed.
@@ -266,4 +278,20 @@ fn list(all: &[StoredBackup]) -> String {
         ["NAME", "AGE", "SIZE"],
         all.iter().map(|row| [row.name.clone(), age(row.at.0), MemoryBytes(row.size).to_string()]),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kit_with_another_passphrase_is_kept() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("kit.txt");
+        assert_eq!(keep_former_kit(&path, "first").unwrap(), None);
+        std::fs::write(&path, "passphrase = first").unwrap();
+        assert_eq!(keep_former_kit(&path, "first").unwrap(), None);
+        let former = keep_former_kit(&path, "second").unwrap().unwrap();
+        assert_eq!(std::fs::read_to_string(former).unwrap(), "passphrase = first");
+    }
 }
