@@ -312,3 +312,15 @@ fn files_outside_volumes_are_missing_from_the_backups_until_they_are_adopted() -
     shop.follow(found["next_step"].as_str().context("it has no next step")?)?;
     until("the end of the problem", PATIENCE, || problem()?.map_or(Ok(()), |left| Err(anyhow::anyhow!("{left}"))))
 }
+
+#[test]
+fn a_project_file_fails_if_the_files_of_an_app_rule_out_its_second_servo() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[])? else { return Ok(()) };
+    shop.until_found("")?;
+    shop.get("/do/save")?;
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, "project = \"default\"\n[apps.shop]\nscale = { web = 2 }\n")?;
+    let refusal = shop.0.run(&["project", "apply", &file.path().to_string_lossy()])?.failed(1)?;
+    ensure!(refusal.contains("shop stays at one servo"), "{refusal}");
+    Ok(())
+}

@@ -21,6 +21,7 @@ use crate::progress::Progress;
 use crate::session::Session;
 use crate::verb::builds::{deploy, git, unattended};
 use crate::verb::data::service::replicas;
+use crate::verb::scaling::scale;
 use crate::{operation, output, wait};
 
 /// For the work that an earlier run, or somebody else, has begun.
@@ -99,8 +100,21 @@ async fn make(session: &Session, project: &ProjectName, changes: &[Change]) -> a
                 .await
                 .with_context(|| failed(change))?;
         }
+        for change in group {
+            until_grown(&session.client, change).await.with_context(|| failed(change))?;
+        }
     }
     Ok(())
+}
+
+/// Further servos start only once the files of the first are in a volume, and some files rule them out.
+async fn until_grown(client: &Client, change: &Change) -> anyhow::Result<()> {
+    let (Action::Request(AppChange::Scale(wanted)), Some(app)) = (&change.action, &change.app) else { return Ok(()) };
+    if wanted.count <= Some(1) {
+        return Ok(());
+    }
+    scale::until_scaled(client, app, &[wanted.process.clone().unwrap_or_else(ProcessName::web)]).await?;
+    scale::check_still_set(client, app, std::slice::from_ref(wanted)).await
 }
 
 /// Returns the deployment that it has started, unless it has waited for that.

@@ -118,7 +118,7 @@ pub async fn run(session: &Session, args: ScaleArgs) -> anyhow::Result<()> {
 }
 
 /// The cluster goes back to one servo if it finds files that several cannot share. Asking again gets the reason.
-async fn check_still_set(client: &Client, app: &AppName, changes: &[SetScale]) -> anyhow::Result<()> {
+pub(crate) async fn check_still_set(client: &Client, app: &AppName, changes: &[SetScale]) -> anyhow::Result<()> {
     let scale = client.send(call::show_app(app)).await?.scale;
     for change in changes.iter().filter(|change| change.count > Some(1)) {
         if scale.get(&change.process.clone().unwrap_or_else(ProcessName::web)).map(total) == Some(1) {
