@@ -52,7 +52,7 @@ struct Memo {
     started_at: Option<Timestamp>,
 }
 
-/// What the image has in a folder.
+/// What the image has in a folder, or below it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Shipped {
     Nothing,
@@ -159,9 +159,11 @@ impl Writable {
         };
         let Ok(entries) = whole.read() else { return Shipped::Unknown };
         let mut entries = entries.flatten().take(MOST_SIBLINGS).map(|entry| folder.join(entry.file_name()));
-        let shipped = if entries.any(|path| is_code(&path) && is_shipped(&path)) {
+        let below = Vec::from_iter(whole.files(folder, MOST_SIBLINGS, &|_| true).into_iter().map(|file| file.path));
+        let is_shipped_code = |path: &Path| is_code(path) && is_shipped(path);
+        let shipped = if entries.any(|path| is_shipped_code(&path)) || below.iter().any(|path| is_shipped_code(path)) {
             Shipped::Code
-        } else if whole.files(folder, MOST_SIBLINGS, &|_| true).iter().any(|file| is_shipped(&file.path)) {
+        } else if below.iter().any(|path| is_shipped(path)) {
             Shipped::Files
         } else {
             Shipped::Nothing
@@ -224,6 +226,8 @@ pub(crate) mod tests {
             ("etc/ssl/a.pem usr/share/doc/a app/public/a.css root/.config/a app/a.db-shm", "", ""),
             ("app/prisma/dev.db", "app/prisma/schema.prisma", "/app/prisma/dev.db"),
             ("app/data/notes/a", "app/data/models.py", "/app/data/notes/"),
+            ("srv/a/s.json srv/a/uploads/one", "srv/a/main.py", "/srv/a/uploads/ /srv/a/s.json"),
+            ("srv/CURRENT", "srv/shop/main.py", "/srv/CURRENT"),
             ("tmp/uploads/a app/cache/a.db app/out.log app/.bash_history", "", ""),
         ] {
             assert_eq!(places(written, image, 0), expected, "{written}");
