@@ -324,3 +324,14 @@ fn a_project_file_fails_if_the_files_of_an_app_rule_out_its_second_servo() -> Re
     ensure!(refusal.contains("shop stays at one servo"), "{refusal}");
     Ok(())
 }
+
+#[test]
+fn a_second_servo_is_refused_at_once_if_a_file_that_rules_it_out_is_known() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[])? else { return Ok(()) };
+    shop.until_found("")?;
+    shop.get("/do/save")?;
+    shop.until_found("no_volume:/app/notes.json")?;
+    let refusal = shop.0.run(&["scale", "2", "--no-wait", "--app", "shop"])?.failed(1)?;
+    ensure!(refusal.contains("shop stays at one servo"), "{refusal}");
+    Ok(())
+}

@@ -83,7 +83,7 @@ pub(crate) async fn protect(
 }
 
 pub(crate) async fn scale(
-    Context(cluster): Context<Cluster>,
+    Context(api): Context<crate::rest::Api>,
     key: Key,
     Path(app): Path<AppName>,
     Json(body): Json<SetScale>,
@@ -91,5 +91,13 @@ pub(crate) async fn scale(
     if body.count.is_none() && body.sites.is_none() && body.memory.is_none() && body.cpu.is_none() {
         return Err(ApiError::invalid("nothing to change: give count, sites, memory or cpu"));
     }
-    cluster.change(key, set_scale(&app, body)).await
+    let state = api.cluster.feed.snapshot();
+    let total = body.count.into_iter().chain(body.sites.iter().flat_map(|sites| sites.values().copied()));
+    // The core finds this out only in the adoption, and then has to take the scale back.
+    if let Some(row) = state.app(&app).filter(|_| total.map(u64::from).sum::<u64>() > 1 && !key.is_answered(&state)) {
+        let reports = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
+        let own = super::unkept::written(&state, &reports).filter(|(servo, _)| servo.app == app);
+        state.check_may_share(row, own.map(|(_, place)| place))?;
+    }
+    api.cluster.change(key, set_scale(&app, body)).await
 }

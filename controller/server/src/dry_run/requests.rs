@@ -139,7 +139,7 @@ impl Requests {
                 let body = UpdateService { extensions, ..UpdateService::default() };
                 services::handlers::update(api, caller, key, path, Json(body)).await?;
             }
-            AppChange::Scale(body) => drop(apps::handlers::scale(cluster, key, path, Json(body)).await?),
+            AppChange::Scale(body) => drop(apps::handlers::scale(api, key, path, Json(body)).await?),
             AppChange::Replicas(body) => {
                 replication::set_replicas(api, caller, key, path, Snapshot(state), Json(body)).await?;
             }

@@ -113,16 +113,17 @@ impl State {
 
     /// Refuses further servos while the app has a loose file that they cannot share.
     pub(crate) fn check_may_grow(&self, app: &AppName) -> Result<(), Rejected> {
-        let Some((volume, path)) = self.live_release(app).and_then(|live| unshared_file(&live.settings)) else {
+        let Some(settings) = self.live_release(app).map(|live| &live.settings) else { return Ok(()) };
+        let Some((volume, _)) = settings.volumes.iter().find(|(_, one)| one.path == Written::LOOSE_FILES) else {
             return Ok(());
         };
-        Err(Rejected::conflict(format!(
-            "{app} stays at one servo: it keeps {} among its code, and each servo that saves such a file by renaming \
-             another would get its own version. To share it, run `pontoon maintenance on --app {app}`, and deploy the \
-             app with a folder for it under [volumes] in pontoon.toml. Copy the file there with `pontoon run cp`. \
-             Once the app has its data, run `pontoon volume remove {volume} --app {app}`, and end the maintenance",
-            pontoon_model::list_paths([path])
-        )))
+        check_shareable(app, volume, settings.adopted.get(volume).into_iter().flatten())
+    }
+
+    /// The same for the files that its only servo has written, which a second one would make it adopt.
+    pub fn check_may_share<'a>(&self, app: &App, written: impl Iterator<Item = &'a Written>) -> Result<(), Rejected> {
+        let loose = written.filter(|place| place.is_loose && super::is_automatic(self, app));
+        check_shareable(&app.name, LOOSE_FILES, loose.map(|place| &place.path))
     }
 
     /// Takes back the scale that an adoption was due for, if its files turn out to rule that out.
@@ -271,13 +272,23 @@ impl State {
 }
 
 /// Servos have links to loose files. A database follows its link, but other files are often saved by a rename.
-fn unshared_file(settings: &ReleaseSettings) -> Option<(&String, &String)> {
-    let (name, _) = settings.volumes.iter().find(|(_, volume)| volume.path == Written::LOOSE_FILES)?;
+fn check_shareable<'a>(
+    app: &AppName,
+    volume: &str,
+    mut loose: impl Iterator<Item = &'a String>,
+) -> Result<(), Rejected> {
     let is_database = |path: &String| {
         let ending = path.rsplit_once('.').map(|(_, ending)| ending);
         Written::DATABASE_ENDINGS.split(' ').any(|known| Some(known) == ending)
     };
-    Some((name, settings.adopted.get(name)?.iter().find(|path| !is_database(path))?))
+    let Some(path) = loose.find(|path| !is_database(path)) else { return Ok(()) };
+    Err(Rejected::conflict(format!(
+        "{app} stays at one servo: it keeps {} among its code, and each servo that saves such a file by renaming \
+         another would get its own version. To share it, run `pontoon maintenance on --app {app}`, and deploy the app \
+         with a folder for it under [volumes] in pontoon.toml. Copy the file there with `pontoon run cp`. Once the \
+         app has its data, run `pontoon volume remove {volume} --app {app}`, and end the maintenance",
+        pontoon_model::list_paths([path])
+    )))
 }
 
 fn add(settings: &mut ReleaseSettings, name: &str, volume: VolumeSettings) {
