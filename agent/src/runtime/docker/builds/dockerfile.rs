@@ -28,7 +28,7 @@ use crate::runtime::docker::engine::describe;
 use crate::runtime::docker::engine::socket::Failure;
 use crate::runtime::docker::images::image::REPOSITORY;
 use crate::runtime::docker::images::logins::Logins;
-use crate::runtime::docker::images::own_image;
+use crate::runtime::docker::images::{own_image, tags};
 use crate::runtime::docker::network::bridge::PROXY_VARIABLES;
 use crate::runtime::{BuildJob, RuntimeError};
 
@@ -78,20 +78,24 @@ impl DockerRuntime {
     }
 
     /// Whether it is the Dockerfile of `deploy --image`, with a tag that may have moved since this host has pulled it.
-    async fn is_only_pulled_tag(&self, path: &str, text: &str, logins: &Logins, job: &BuildJob) -> bool {
-        let ["FROM", name] = Vec::from_iter(text.split_whitespace().take(3))[..] else { return false };
+    async fn is_only_pulled_tag(
+        &self,
+        path: &str,
+        text: &str,
+        logins: &Logins,
+        job: &BuildJob,
+    ) -> Result<bool, String> {
+        let ["FROM", name] = Vec::from_iter(text.split_whitespace().take(3))[..] else { return Ok(false) };
         // A compose file has `--pull` for that, as in Docker Compose.
         if name.contains('@') || path == Runtime::COMPOSE_DOCKERFILE {
-            return false;
+            return Ok(false);
         }
-        let Ok(image) = self.engine.inspect_image(name).await else { return false };
-        let was_pulled =
-            crate::runtime::docker::images::tags::pulled_digest(&self.engine, &image, name, logins).await.is_some();
+        let Ok(image) = self.engine.inspect_image(name).await else { return Ok(false) };
+        let was_pulled = tags::pulled_digest(&self.engine, &image, name, logins).await?.is_some();
         if !was_pulled {
-            let why = "it was made here, or its registry does not answer";
-            say(job, &format!("-----> Using this host's image {name} without a pull: {why}")).await;
+            say(job, &format!("-----> Using this host's image {name} without a pull: it was made here")).await;
         }
-        was_pulled
+        Ok(was_pulled)
     }
 
     /// Returns the id of the image. Docker stops the build if this future is dropped.
@@ -102,7 +106,8 @@ impl DockerRuntime {
             .map_err(|error| format!("cannot read the source: {}", with_causes(&*error)))?;
         let mut parsed = Dockerfile::parse(&text).map_err(|why| format!("{path}, {why}"))?;
         let logins = Logins::parse(job.spec.env.get(BuildSpec::REGISTRY_LOGINS).map(String::as_str))?;
-        let pulls = job.spec.runtime().refresh().is_some() || self.is_only_pulled_tag(path, &text, &logins, job).await;
+        let pulls =
+            job.spec.runtime().refresh().is_some() || self.is_only_pulled_tag(path, &text, &logins, job).await?;
         let recipe = Recipe { path, context, arguments: arguments(&parsed, &job.spec), logins, pulls };
         let in_file = |why| format!("{path}, {why}");
         let known = BTreeMap::from_iter(super::classic::platform_arguments().chain(recipe.arguments.clone()));

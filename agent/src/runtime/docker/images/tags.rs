@@ -2,13 +2,14 @@
 
 use bollard::Docker;
 use bollard::auth::DockerCredentials;
-use bollard::models::ImageInspect;
+use bollard::errors::Error as EngineError;
+use bollard::models::{DistributionInspect, ImageInspect};
 use pontoon_model::ImageTag;
 
 use super::image_rights::{HUB, is_ours, registry, repository};
 use super::logins::Logins;
 use crate::runtime::docker::DockerRuntime;
-use crate::runtime::docker::engine::describe;
+use crate::runtime::docker::engine::{describe, status};
 
 /// In bytes. `sha512:` and its digits fit.
 const LONGEST_DIGEST: usize = 140;
@@ -19,7 +20,9 @@ impl DockerRuntime {
         name: &str,
         logins: &Logins,
     ) -> Result<String, String> {
-        ask_registry(&self.engine, name, logins).await
+        let found = ask_registry(&self.engine, name, logins).await.map_err(|error| describe(&error))?;
+        let digest = found.descriptor.digest.filter(|digest| digest.len() <= LONGEST_DIGEST);
+        digest.ok_or_else(|| "the registry's answer has no digest".to_owned())
     }
 
     /// The image that a build is about to get; `None` for one that was made on this host. If the tag moves before the pull, that only
@@ -31,22 +34,29 @@ impl DockerRuntime {
         logins: &Logins,
     ) -> Option<ImageTag> {
         let digest = match self.engine.inspect_image(name).await {
-            Ok(image) if !pulls => Some(pulled_digest(&self.engine, &image, name, logins).await?),
+            Ok(image) if !pulls => Some(pulled_digest(&self.engine, &image, name, logins).await.ok().flatten()?),
             _ => self.digest_in_registry(name, logins).await.ok(),
         };
         Some(ImageTag { name: name.to_owned(), digest })
     }
 }
 
-async fn ask_registry(engine: &Docker, name: &str, logins: &Logins) -> Result<String, String> {
+async fn ask_registry(engine: &Docker, name: &str, logins: &Logins) -> Result<DistributionInspect, EngineError> {
     let credentials = logins.for_host(registry(name)).cloned().map(|login| DockerCredentials {
         username: Some(login.username),
         password: Some(login.password),
         ..DockerCredentials::default()
     });
-    let found = engine.inspect_registry_image(name, credentials).await.map_err(|error| describe(&error))?;
-    let digest = found.descriptor.digest.filter(|digest| digest.len() <= LONGEST_DIGEST);
-    digest.ok_or_else(|| "the registry's answer has no digest".to_owned())
+    engine.inspect_registry_image(name, credentials).await
+}
+
+/// Docker Hub denies access to a repository that does not exist. With a login, 401 may also mean a wrong password.
+fn is_not_found(error: &EngineError, logins: &Logins) -> bool {
+    match status(error) {
+        Some(403 | 404) => true,
+        Some(401) => logins.for_host(HUB).is_none(),
+        _ => false,
+    }
 }
 
 /// The digest with which `image` was pulled as `name`; `None` if somebody has built or loaded it on this host.
@@ -55,14 +65,28 @@ pub(in crate::runtime::docker) async fn pulled_digest(
     image: &ImageInspect,
     name: &str,
     logins: &Logins,
-) -> Option<String> {
-    let pinned = image.repo_digests.iter().flatten().rfind(|own| repository(own) == repository(name))?;
+) -> Result<Option<String>, String> {
+    let Some(pinned) = image.repo_digests.iter().flatten().rfind(|own| repository(own) == repository(name)) else {
+        return Ok(None);
+    };
+    let digest = pinned.split_once('@').map(|(_, digest)| digest.to_owned());
     // With containerd's image store, every image has a digest. A name without a registry may then be either.
     let is_unclear = image.descriptor.is_some() && registry(name) == HUB;
-    if is_unclear && (is_ours(name) || ask_registry(engine, pinned, logins).await.is_err()) {
-        return None;
+    if !is_unclear {
+        return Ok(digest);
     }
-    Some(pinned.split_once('@')?.1.to_owned())
+    if is_ours(name) {
+        return Ok(None);
+    }
+    match ask_registry(engine, pinned, logins).await {
+        Ok(_) => Ok(digest),
+        Err(error) if is_not_found(&error, logins) => Ok(None),
+        Err(error) => Err(format!(
+            "cannot ask Docker Hub whether this host's {name} is the newest: {}. Try again later, or deploy a file \
+             from `docker save` with `pontoon deploy --image FILE`",
+            describe(&error)
+        )),
+    }
 }
 
 #[cfg(test)]
@@ -74,15 +98,22 @@ mod tests {
 
     #[tokio::test]
     async fn with_the_image_store_of_containerd_only_the_registry_knows_whether_an_image_was_pulled() {
-        let engine = MockEngine::start(|_, path| match path.ends_with("@sha256:ab/json") {
-            true => (200, json!({ "Descriptor": { "digest": "sha256:ab" }, "Platforms": [] })),
-            false => (404, json!({ "message": "manifest unknown" })),
+        let engine = MockEngine::start(|_, path| match path.rsplit(':').next() {
+            Some("ab/json") => (200, json!({ "Descriptor": { "digest": "sha256:ab" }, "Platforms": [] })),
+            Some("403/json") => (403, json!({ "message": "requested access to the resource is denied" })),
+            Some("429/json") => (429, json!({ "message": "toomanyrequests" })),
+            Some("500/json") => (500, json!({ "message": "no such host" })),
+            _ => (404, json!({ "message": "manifest unknown" })),
         });
-        let pulled = async |pinned: &str, has_descriptor: bool| {
+        let asked = async |pinned: &str, has_descriptor: bool| {
             let image = json!({ "RepoDigests": [pinned], "Descriptor": has_descriptor.then(|| json!({})) });
             let (image, logins) = (serde_json::from_value(image).unwrap(), Logins::parse(None).unwrap());
             pulled_digest(&engine.client(), &image, repository(pinned), &logins).await
         };
+        assert!(asked("ghost@sha256:429", true).await.unwrap_err().contains("toomanyrequests"));
+        assert!(asked("ghost@sha256:500", true).await.unwrap_err().contains("no such host"));
+        let pulled = async |pinned: &str, has_descriptor: bool| asked(pinned, has_descriptor).await.unwrap();
+        assert_eq!(pulled("ghost@sha256:403", true).await, None);
         assert_eq!(pulled("ghost@sha256:ab", true).await.as_deref(), Some("sha256:ab"));
         assert_eq!(pulled("ghost@sha256:cd", true).await, None);
         assert_eq!(pulled("pontoon/base@sha256:ab", true).await, None);
