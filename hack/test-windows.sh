@@ -101,7 +101,7 @@ eventually "started with grüß dich" pontoon logs
 says "from a one-off" pontoon run -- echo from a one-off
 says "sent by a pipe" pontoon exec -- cat <<<"sent by a pipe"
 ends_with 7 pontoon run -- sh -c 'exit 7'
-ends_with 0 pontoon rollback
+ends_with 0 pontoon rollback --with-env
 says '"live": 3' pontoon app show site -o json
 export PONTOON_PASSPHRASE="seven green herons"
 ends_with 0 pontoon backup download cluster.backup

@@ -39,7 +39,7 @@ fn guestbook_is_deployed_changed_and_deployed_again_without_a_failed_request() -
     cluster.run(&["env", "set", "COLOR=blue", "--app", "guestbook"])?.ok()?;
     cluster.until_serves("guestbook.localhost", "v3")?;
     let rolled_back = cluster.run(&["rollback", "v1", "--app", "guestbook"])?;
-    ensure!(rolled_back.stderr.contains("with the variables of that release"), "{}", rolled_back.stderr);
+    ensure!(rolled_back.stderr.contains("variables added: COLOR. These stay"), "{}", rolled_back.stderr);
     rolled_back.ok()?;
     cluster.until_serves("guestbook.localhost", "v4")?;
     cluster.run(&["restart", "--app", "guestbook"])?.ok()?;

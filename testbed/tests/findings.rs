@@ -180,7 +180,7 @@ fn an_app_keeps_what_it_writes_without_being_asked_and_no_request_fails() -> Res
     })?;
     ensure!(restarted.stderr.contains("`pontoon volume remove app-photos --app shop` undoes that"), "{restarted:?}");
 
-    shop.run("rollback")?;
+    shop.run("rollback --with-env")?;
     ensure!(shop.get("/do/count")? == (visits + 1).to_string());
     ensure!([shop.get("/photos/shipped")?, shop.get("/photos/2027/first")?] == ["shipped", "first"]);
     shop.0.run(&["run", "--app", "shop", "test -s shop.db -a -s photos/2027/first"])?.ok()?;

@@ -117,8 +117,8 @@ fn commands_of_1_1() -> Result<()> {
 /// Since 0.1.
 fn apps(cluster: &Upgraded, app: &str, source: &str) -> Result<()> {
     let of_app =
-        ["env set COLOUR=teal", "rollback", "scale web=1", "restart", "domain add new.test", "releases", "ps", "logs"];
-    cluster.all(&[&format!("deploy {source}")])?;
+        ["rollback", "env set COLOUR=teal", "scale web=1", "restart", "domain add new.test", "releases", "ps", "logs"];
+    cluster.all(&[&format!("deploy {source}"), &format!("deploy {source}")])?;
     of_app.iter().try_for_each(|line| cluster.all(&[&format!("{line} --app {app}")]))?;
     fs::write(cluster.folder.join("passphrase"), "seven green herons wade")?;
     cluster.all(&[

@@ -52,6 +52,7 @@ fn valid_command_lines_are_parsed() {
         "rollback v2",
         "rollback 2 --no-wait",
         "rollback 1.1.0 --keep-env",
+        "rollback v2 --with-env",
         "ps",
         "ps s12 -a shop",
         "logs -f --tail 20",

@@ -18,9 +18,12 @@ use crate::{operation, output};
 pub struct RollbackArgs {
     /// Release to go back to, e.g. v2 or 1.1.0 [default: the previously live one]
     pub to: Option<ReleaseRef>,
-    /// Leave the app's variables as they are, instead of restoring those of the earlier release
+    /// Leave the app's variables as they are, which is the default
     #[arg(long)]
     pub keep_env: bool,
+    /// Also bring back the variables of that release, including secrets that were replaced since
+    #[arg(long, conflicts_with = "keep_env")]
+    pub with_env: bool,
     /// Also take the app's PostgreSQL databases back to just before the release command that followed that release
     #[arg(long)]
     pub with_data: bool,
@@ -41,23 +44,25 @@ pub async fn run(session: &Session, args: RollbackArgs) -> anyhow::Result<()> {
         Some(release) => Some(release.find(session, &app).await?),
         None => None,
     };
+    let keep_env = !args.with_env;
     if args.with_data {
         return with_data(
             session,
             &app,
-            RollBackWithData { to, keep_env: args.keep_env, before: args.before, ..Default::default() },
+            RollBackWithData { to, keep_env, before: args.before, ..Default::default() },
             &args.yes,
         )
         .await;
     }
-    let changed = session.client.send(call::rollback(&app, &Rollback { to, keep_env: args.keep_env })).await?;
-    let what = match args.keep_env {
+    let changed = session.client.send(call::rollback(&app, &Rollback { to, keep_env })).await?;
+    let what = match keep_env {
         true => "rolling back; the variables stay as they are",
         false => "rolling back, with the variables of that release; database URLs and shared variables stay",
     };
     if !args.wait.no_wait {
         output::note(what);
     }
+    changed.notes.iter().for_each(|note| output::note(note));
     wait::change(session, &app, changed, &args.wait, what).await
 }
 

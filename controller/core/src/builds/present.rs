@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::{
-    App, AppName, Capability, Failover, PostgresVersion, Release, ReleaseNumber, ReleaseSettings, Secret,
-    ServiceSettings, SnapshotSchedule, VolumeSettings, VolumeUse,
+    App, AppName, Capability, Failover, PostgresVersion, Release, ReleaseNumber, ReleaseReason, ReleaseSettings,
+    Secret, ServiceSettings, SnapshotSchedule, VolumeSettings, VolumeUse,
 };
 
 use crate::apps::side_release::has_own_variables;
@@ -172,7 +172,28 @@ impl State {
         }
     }
 
-    /// The variables that the servos have after a rollback to `older`.
+    /// Refuses a rollback without a target, which keeps the variables, if the last release changed nothing else.
+    pub fn check_plain_rollback(&self, app: &App) -> Result<(), Rejected> {
+        let name = &app.name;
+        let Some(live) = self.live_release(name) else { return Ok(()) };
+        let earlier = || app.been_live.range(..live.number).rev().filter_map(|number| self.release(name, *number));
+        let Some(last) = earlier().next() else { return Ok(()) };
+        let is_deploy = matches!(live.reason, ReleaseReason::Deploy { .. });
+        if is_deploy || last.bundle != live.bundle || last.env == live.env {
+            return Ok(());
+        }
+        let code = earlier().find(|release| release.bundle != live.bundle).map(|release| {
+            let number = release.number;
+            format!("For the previous code with today's variables, run `pontoon rollback {number} --app {name}`")
+        });
+        let variables = (self.with_present_variables(app, last) != live.env).then(|| {
+            format!("To undo the change of variables, run `pontoon rollback {} --with-env --app {name}`", last.number)
+        });
+        let refusal = format!("{} of {name} changed only variables, so nothing was rolled back", live.number);
+        Err(Rejected::conflict(Vec::from_iter([Some(refusal), code, variables].into_iter().flatten()).join(". ")))
+    }
+
+    /// The variables that the servos have after a rollback to `older` with its variables.
     pub fn env_after_rollback(&self, app: &App, older: &Release) -> BTreeMap<String, Secret> {
         if has_own_variables(older) { app.env.clone() } else { self.with_present_variables(app, older) }
     }

@@ -54,7 +54,7 @@ fn check_deployments(Change { before, after, .. }: &Change<'_>) -> Result<(), Re
         if let Some(variable) = urls.chain(after.own_credentials(name).iter().copied()).find(is_replaced) {
             return Err(Rejected::conflict(format!(
                 "{origin} of {name} has a {variable} that has been replaced since; deploy its source again, or run \
-                 `pontoon rollback {origin} --keep-env --app {name}`"
+                 `pontoon rollback {origin} --app {name}`"
             )));
         }
     }

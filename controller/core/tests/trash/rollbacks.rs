@@ -130,3 +130,30 @@ fn the_url_of_a_failed_attachment_does_not_return() {
     world.converge();
     assert_eq!(live_env(&world, "blog"), "");
 }
+
+#[test]
+fn a_plain_rollback_after_a_change_of_variables_offers_both_meanings() {
+    let mut world = world();
+    let refusal = |world: &World| world.state.check_plain_rollback(world.state.app(&name("shop")).unwrap()).err();
+    let good = live(&world, "shop").number;
+    let Ok(Reply::Build(build)) = world.start_build(&name("shop")) else { panic!("no build") };
+    world.settle();
+    let host = world.state.build(build).unwrap().host.clone().unwrap();
+    let bundle = BlobRef { digest: Digest([8; 32]), size: MemoryBytes(1000) };
+    world.apply(ReportBuild { host, build, outcome: BuildOutcome::Succeeded { bundle } }).unwrap();
+    world.converge();
+    let bad = live(&world, "shop");
+    assert_eq!(refusal(&world), None);
+
+    set(&mut world, "shop", "KEY", "fresh");
+    let message = refusal(&world).unwrap().message;
+    assert!(message.contains(&format!("`pontoon rollback {good} --app shop`")), "{message}");
+    assert!(message.contains(&format!("`pontoon rollback {} --with-env --app shop`", bad.number)), "{message}");
+
+    // Undoing it changes only variables, too.
+    roll_back(&mut world, &bad);
+    assert!(refusal(&world).is_some());
+    world.apply(RollbackFiles { app: name("shop"), to: Some(good) }).unwrap();
+    world.converge();
+    assert_eq!(refusal(&world), None);
+}

@@ -9,6 +9,17 @@ use serde_json::json;
 use crate::fixture::{Fixture, code, create_app, from_json, parsed};
 
 #[tokio::test]
+async fn only_a_caller_that_may_change_variables_brings_back_old_ones() {
+    let api = Fixture::with_apps().await;
+    api.until_newest_level().await;
+    let (_, token) = api.token(&["deploy-only:shop"], None).await;
+    let from = std::net::Ipv4Addr::LOCALHOST.into();
+    let status = async |body| api.ask("POST", "/v1/apps/shop/rollback", Some(&token), Some(body), from).await.status;
+    // The app has no release yet.
+    assert_eq!((status(json!({})).await, status(json!({"keep_env": false})).await), (409, 403));
+}
+
+#[tokio::test]
 async fn an_app_is_made_changed_and_removed() {
     let api = Fixture::start().await;
     let created = api.run(create_app("guestbook")).await;

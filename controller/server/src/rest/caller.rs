@@ -233,6 +233,11 @@ impl Caller {
         }
     }
 
+    /// Checks that it may read and change an app's variables, which `deploy-only` may not do while it deploys either.
+    pub(crate) fn check_variables(&self, state: &State, app: &AppName) -> ApiResult<()> {
+        Self { is_deploying: false, ..self.clone() }.check_access(state, app, Role::Developer)
+    }
+
     /// Checks that it may do what `role` allows with all apps of a project, also later ones.
     pub(crate) fn check_role(&self, project: &ProjectName, role: Role) -> ApiResult<()> {
         match self.member().filter(|person| person.roles.of(project) < Some(role)) {

@@ -8,15 +8,19 @@ use serde::{Deserialize, Serialize};
 use crate::states::{DeploymentState, ReleaseState};
 
 /// Deploys an older release again, as a new release.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
 pub struct Rollback {
-    /// Absent: the one that was live before.
-    #[serde(default)]
+    /// Absent: the one that was live before. That is refused if only the variables would differ, and they stay.
     pub to: Option<ReleaseNumber>,
-    /// Whether the environment stays as it is, instead of becoming that of the old release.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// True by default. False brings back the variables of the old release, and needs the right to change variables.
     pub keep_env: bool,
+}
+
+impl Default for Rollback {
+    fn default() -> Self {
+        Self { to: None, keep_env: true }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -93,7 +97,7 @@ pub struct Release {
     /// Whether files such as `fly.toml` and `bin/post_compile` count. They do not for apps that an earlier version has deployed.
     #[serde(default)]
     pub reads_platform_files: bool,
-    /// The variables that a rollback to it would add, change and remove; one line for each of the three.
+    /// The variables that a rollback with its variables would add, change and remove; one line for each of the three.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollback_changes: Vec<String>,
     /// Whether the app gets the defaults of its framework. One that version 1.0 or earlier has deployed does not.
@@ -111,11 +115,12 @@ pub struct Release {
 }
 
 /// Goes back to a release, and with its databases to just before the release command that followed it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RollBackWithData {
     /// By default the release that was live at the restore point, or the live one if its code is not newer.
     pub to: Option<ReleaseNumber>,
+    /// True by default. False brings back the variables of the old release.
     pub keep_env: bool,
     /// The deployment whose release command is undone. If several can be meant, the refusal lists them.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -125,6 +130,12 @@ pub struct RollBackWithData {
     /// The `live` of that response. The rollback is refused if another release has gone live since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub live: Option<ReleaseNumber>,
+}
+
+impl Default for RollBackWithData {
+    fn default() -> Self {
+        Self { to: None, keep_env: true, before: None, restore_point: None, live: None }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -64,7 +64,7 @@ fn list(app: &AppName, releases: &[Release], effect: &str) -> Markup {
         .or(Icon::Layers, "There are no releases yet. The first deploy makes one.");
     list.table(&["Release", "Outcome", "Change", "Differs from what was live", "Created", ""], |release| {
         let back = Form::new(Endpoint::Rollback, format!("/apps/{app}/releases/rollback"), "Roll back").hidden("item", release.number);
-        let back = back.subject(format!("to {}", release.number)).fields([Field::switch("keep_env", "Keep today's variables", false)]);
+        let back = back.subject(format!("to {}", release.number)).fields([Field::switch("with_env", "Also bring back its variables", false)]);
         html! {
             th scope="row" { (release.number) @if let Some(version) = &release.version { p.hint { (version) } } }
             td { @if let Some(state) = &release.state { (state.badge()) } }
@@ -80,8 +80,7 @@ fn list(app: &AppName, releases: &[Release], effect: &str) -> Markup {
                     @if let Some(id) = release.deployment { a.button href={ "/apps/" (app) "/deployments/" (id.0) } { "Details" } }
                     @if release.state == Some(ReleaseState::Replaced) {
                         (back.dialog(format!(
-                            "The app gets the code and the variables of {}; its data, database URLs and shared \
-                             variables stay. {} {effect}",
+                            "The app gets the code of {}; its data and variables stay. {} {effect}",
                             release.number,
                             variable_changes(release)
                         )))
@@ -94,9 +93,9 @@ fn list(app: &AppName, releases: &[Release], effect: &str) -> Markup {
 
 fn variable_changes(release: &Release) -> String {
     if release.rollback_changes.is_empty() {
-        return "No variable changes.".to_owned();
+        return "That release had the same variables.".to_owned();
     }
-    format!("Unless you keep today's variables, this means: {}.", release.rollback_changes.join("; "))
+    format!("Bringing back its variables would mean: {}.", release.rollback_changes.join("; "))
 }
 
 fn with_data(app: &AppName) -> Markup {
@@ -124,7 +123,7 @@ fn build_list(app: &AppName, builds: &[Build]) -> Markup {
 }
 
 async fn roll_back(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    let body = Rollback { to: Some(form.get("item")?), keep_env: form.is_on("keep_env") };
+    let body = Rollback { to: Some(form.get("item")?), keep_env: !form.is_on("with_env") };
     watch(form.send(call::rollback(&app, &body)).await?, &app, Tab::Releases.of(&app), "")
 }
 
@@ -153,7 +152,7 @@ async fn roll_back_with_data(mut form: Submitted, Path(app): Path<AppName>) -> A
     // A deploy after the review makes this another input, which is reviewed again.
     form.add("planned", &format!("{at} {}", or_dash(planned.live)))?;
     form.confirm(notices(Tone::Warning, effects))?;
-    let started = form.send(call::roll_back_with_data(&app, &planned.confirmation(false))).await?;
+    let started = form.send(call::roll_back_with_data(&app, &planned.confirmation(request.keep_env))).await?;
     crate::pages::operations::follow(started.operation)
 }
 
