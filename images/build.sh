@@ -176,6 +176,7 @@ recipe_of() { # run|build RUNTIME
             files+=(build-lib.sh "$folder/Dockerfile.build" "$folder/build.sh")
             ;;
     esac
+    if [[ $kind-$language =~ ^run-(php|static)$ ]]; then files+=(private-files.sh); fi
     recipe_hash "${files[@]}" -- "$kind" "$version" "$parent"
 }
 
@@ -413,6 +414,7 @@ put_context() { # run|build RUNTIME DIRECTORY
         echo 'LABEL pontoon.steps=2' >>"$3/Dockerfile"
         return
     fi
+    if [[ $language =~ ^(php|static)$ ]]; then install -m 0644 "$here/private-files.sh" "$3/pontoon/"; fi
     find "${folders[@]}" -type f | while read -r file; do
         name=${file##*/}
         case $name in

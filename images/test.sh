@@ -74,7 +74,7 @@ output_has() { [[ $output == *"$1"* ]] || fail "'$1' is missing in: $output"; }
 # Starts a command over $tree; $base is its address when it answers.
 serve() { # RUNTIME COMMAND
     container=$("$docker" run --detach "${confined[@]}" -v "$tree:/app" -p 127.0.0.1:0:8080 -e PONTOON_RELEASE=v7 \
-        "pontoon/run-$1:1" /bin/bash -c "exec $2")
+        -e SERVE_DOWNLOADS "pontoon/run-$1:1" /bin/bash -c "exec $2")
     containers+=("$container")
     base=http://$("$docker" port "$container" 8080/tcp | head -n 1)
     local deadline=$((SECONDS + 120))
@@ -82,6 +82,21 @@ serve() { # RUNTIME COMMAND
         [ $SECONDS -lt $deadline ] || fail "'$2' does not answer: $("$docker" logs "$container" 2>&1 | tail -n 20)"
         sleep 0.05
     done
+}
+
+# The web server of this runtime keeps keys, dumps and databases of $tree to itself, unless they are listed.
+refuses_private_files() { # RUNTIME COMMAND
+    local path private=(backup.sql old/Shop.SQL.gz server.key privkey.pem id_rsa a.sqlite3 store/a.db store/a.db-wal axsql.sql)
+    local public=(cert.pem sql.txt a.sql files/a.db)
+    for path in "${private[@]}" "${public[@]}"; do printf content | install -D -m 0644 /dev/stdin "$tree/$path"; done
+    SERVE_DOWNLOADS='/a.sql /files/' serve "$1" "$2"
+    for path in "${private[@]}" backup.sq%6c store/a.db/x files/../backup.sql files/%2e%2e/backup.sql; do
+        [ "$(curl -s --path-as-is "$base/$path")" != content ] || fail "/$path is served"
+    done
+    for path in "${public[@]}"; do [ "$(curl -s "$base/$path")" = content ] || fail "/$path is not served"; done
+    serve "$1" "$2"
+    [ "$(curl -s "$base/a.sql")" != content ] || fail "/a.sql is served by default"
+    pass "$1: keys, dumps and databases are only served if they are listed"
 }
 
 # What a command prints in a servo over $tree.

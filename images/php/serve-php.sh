@@ -36,6 +36,9 @@ processes=$(awk -v limit="$limit" -v each=$process_mib '/^MemTotal/ {
     print (fit < 2 ? 2 : fit > 100 ? 100 : fit)
 }' /proc/meminfo)
 
+# shellcheck source=images/private-files.sh
+. /pontoon/private-files.sh
+
 RUN=$(mktemp -d)
 PHP_PROCESSES=${WEB_CONCURRENCY:-$processes}
 export ROOT RUN PHP_PROCESSES PORT=${PORT:-8080}

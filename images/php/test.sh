@@ -47,6 +47,9 @@ test_php_top_folder() {
     for path in /composer.json /vendor/autoload.php /Procfile; do expect_status "$path" 403; done
     stops_well
     pass "php: an app's top folder, with .htaccess and without its packages"
+    echo 'Require all granted' >"$tree/.htaccess"
+    refuses_private_files php-8.4 heroku-php-apache2
+    [ "$(curl -s "$base/export.sql")" = top ] || fail "a route that is named like a dump does not reach index.php"
 }
 
 test_php_single_script() {

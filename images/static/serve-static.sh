@@ -1,6 +1,6 @@
 #!/bin/sh
 # Serves the files below ROOT on $PORT: index.html for directories, about.html for /about, no directory listings, no dot files but
-# /.well-known/. Missing paths get FALLBACK, without one 200.html, else 404.html with that status.
+# /.well-known/, and no private files. Missing paths get FALLBACK, without one 200.html, else 404.html with that status.
 #
 # usage: serve-static [ROOT [FALLBACK]]
 # ROOT is absolute or relative to /app. Without it: /app if it has an index.html, else its public/, dist/ or build/ that has one.
@@ -34,6 +34,12 @@ cat >/tmp/server.conf <<CONF
 listen $port;
 root "$root";
 set \$fallback "$fallback";
+CONF
+# shellcheck source=images/private-files.sh
+. /pontoon/private-files.sh
+cat >/tmp/private.conf <<CONF
+location ~ "$DOWNLOADS" { try_files \$uri \$uri.html \$uri/ @missing; }
+location ~ "$PRIVATE" { try_files /.none @missing; }
 CONF
 echo "serving $root on port $port"
 exec nginx -c /pontoon/nginx.conf

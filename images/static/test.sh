@@ -43,6 +43,7 @@ test_static() {
     [ "$(curl -s "$base/")" = top ] || fail "the source itself is not served"
     [[ $(status /pontoon.toml)$(status /Procfile) =~ ^40[34]40[34]$ ]] || fail "the deployment's own files are served"
     pass "static: finds its root, hides pontoon.toml and Procfile"
+    refuses_private_files static /pontoon/serve-static
 }
 
 test_built_pages() {
