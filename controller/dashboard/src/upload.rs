@@ -17,7 +17,6 @@ use multer::{Constraints, Field, Multipart, SizeLimit};
 use pontoon_api::Source;
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_source::pack::{self, Packed};
-use pontoon_source::packed::secret_warning;
 use tokio::io::AsyncWriteExt as _;
 use tokio_util::io::ReaderStream;
 
@@ -53,7 +52,7 @@ impl Archive {
     /// Adds what `pontoon deploy` says about the files of a folder.
     pub(crate) fn annotate(&self, mut source: Source) -> Source {
         if let Self::Folder(packed) = self {
-            source.notes.extend(warnings(packed).chain(packed.docker_note(&source.runtime)));
+            source.notes.extend(packed.warnings.iter().cloned().chain(packed.docker_note(&source.runtime)));
             source.plan.extend(packed.ignored_note());
         }
         source
@@ -73,10 +72,6 @@ impl Archive {
         let file = file.rewind().and_then(|()| file.try_clone()).map_err(Failure::internal)?;
         Ok(Body::from_stream(ReaderStream::new(tokio::fs::File::from_std(file))))
     }
-}
-
-fn warnings(packed: &Packed) -> impl Iterator<Item = String> {
-    packed.warnings.iter().cloned().chain(packed.secrets.iter().map(|path| secret_warning(path)))
 }
 
 fn header(size: u64) -> tar::Header {

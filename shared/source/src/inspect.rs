@@ -17,6 +17,7 @@ use tar::{Archive, Entry, EntryType};
 
 use super::error::SourceError;
 use super::path::{inside, link_stays_inside};
+use super::secrets::{SEARCHED_BYTES, is_secret, secret_warning};
 use read_files::{ENV_EXAMPLES, WHOLE, is_platform_file, is_read, may_be_build_script};
 
 pub(crate) use limited::excess;
@@ -28,6 +29,7 @@ const MAX_KEPT: MemoryBytes = MemoryBytes::mib(16);
 /// How much of a `composer.lock` is read. That of a new Laravel app has 300 kB.
 const MAX_LOCK: MemoryBytes = MemoryBytes::mib(4);
 const MOST_EMBEDDED: usize = 100;
+const MOST_SECRETS: usize = 20;
 /// Largest global PAX header, in bytes: `git archive` writes one comment.
 const MAX_GLOBAL_HEADER: u64 = 64 * 1024;
 
@@ -44,6 +46,8 @@ pub struct Inspection {
     wrappers: BTreeSet<String>,
     /// The paths that Go's `//go:embed` names, up to their first wildcard.
     embedded: BTreeSet<String>,
+    /// Files that look as if they contained passwords or private keys.
+    secrets: BTreeSet<String>,
     kinds: BTreeMap<String, Kind>,
     texts: BTreeMap<String, String>,
     /// Size of all `texts`, in bytes.
@@ -142,6 +146,11 @@ impl Inspection {
     /// All files, folders and links, sorted.
     pub fn paths(&self) -> impl Iterator<Item = &str> {
         self.kinds.keys().map(String::as_str)
+    }
+
+    /// The same as for a folder, which an archive from elsewhere has not had.
+    pub fn secret_warnings(&self) -> impl Iterator<Item = String> {
+        self.secrets.iter().take(MOST_SECRETS).map(|path| secret_warning(path.as_ref()))
     }
 
     /// All files that were read, by path.
@@ -384,6 +393,14 @@ fn only_comments<R: Read>(entry: &mut Entry<'_, R>) -> Result<(), Fault> {
 fn read_text<R: Read>(inspection: &mut Inspection, path: &str, entry: &mut Entry<'_, R>) -> Result<(), Fault> {
     let mut bytes = Vec::new();
     entry.by_ref().take(LONGEST_SHEBANG).read_to_end(&mut bytes).map_err(Fault::Unreadable)?;
+    let start = || {
+        // An error comes again with the next read of the archive.
+        let _ = entry.by_ref().take(SEARCHED_BYTES - LONGEST_SHEBANG).read_to_end(&mut bytes);
+        bytes.clone()
+    };
+    if is_secret(path.as_ref(), start) {
+        inspection.secrets.insert(path.into());
+    }
     if !is_read(path) && !bytes.starts_with(b"#!") {
         return Ok(());
     }

@@ -46,6 +46,7 @@ mod ruby;
 mod rules;
 mod rust;
 mod schedule;
+pub mod secrets;
 mod shell;
 mod site;
 mod steps;

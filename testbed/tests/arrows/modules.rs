@@ -73,7 +73,7 @@ const SOURCE: &[&[&str]] = &[
     // What knows nothing of a source.
     &["error", "note", "evidence", "history", "path", "shell", "xml", "dotenv", "domain", "schedule", "migrations"],
     // Reading archives, and the files of other tools.
-    &["procfile", "inspect", "archive", "misnamed", "ignore_rules", "packed", "compose", "templates"],
+    &["secrets", "procfile", "inspect", "archive", "misnamed", "ignore_rules", "packed", "compose", "templates"],
     // What languages build on.
     &["versions", "locks", "steps", "rules", "program", "python_packages", "python_wheels"],
     // The languages, and the choice among them.

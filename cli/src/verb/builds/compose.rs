@@ -8,7 +8,7 @@ use pontoon_api::call;
 use pontoon_api::query::DeployProjectQuery;
 use pontoon_model::{Grant, ProjectName};
 use pontoon_source::compose::{self, Options, Service, Values};
-use pontoon_source::packed::secret_warning;
+use pontoon_source::secrets::secret_warning;
 use serde_json::json;
 
 use super::deploy::DeployArgs;

@@ -69,12 +69,14 @@ async fn inspect(args: &DeployArgs, history: History) -> anyhow::Result<(Upload,
         let (size, prepared) = (length_of(&args.path)?, prepare(&args.path, history).await?);
         let found = &prepared.inspection;
         let files = found.paths().filter(|path| found.has_file(path)).map(PathBuf::from).collect();
-        return Ok((Upload { files, ignored: Vec::new(), size, warnings: Vec::new(), docker_note: None }, prepared));
+        let warnings = found.secret_warnings().collect();
+        return Ok((Upload { files, ignored: Vec::new(), size, warnings, docker_note: None }, prepared));
     }
     let packed = pack_on_thread(args).await?;
     let prepared = prepare(packed.file.path(), history).await?;
     let docker_note = packed.docker_note(&prepared.detected.label());
-    let Packed { files, ignored, size, warnings, .. } = packed;
+    let Packed { files, ignored, size, mut warnings, .. } = packed;
+    warnings.extend(prepared.inspection.secret_warnings());
     Ok((Upload { files, ignored, size, warnings, docker_note }, prepared))
 }
 

@@ -10,7 +10,7 @@ use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::query::UploadQuery;
 use pontoon_api::{Call, DownloadSource, Source, call};
 use pontoon_model::{AppName, ProcessName};
-use pontoon_source::packed::secret_warning;
+use pontoon_source::secrets::secret_warning;
 
 use super::deploy::DeployArgs;
 use super::{releases, unattended};
@@ -99,7 +99,12 @@ pub(super) async fn send(
 ) -> anyhow::Result<Source> {
     let call = call::upload_source(app, query);
     match origin {
-        Origin::Packed(packed) => upload(client, call, packed.file.path(), packed.size, progress).await,
+        Origin::Packed(packed) => {
+            let mut source = upload(client, call, packed.file.path(), packed.size, progress).await?;
+            let printed = report(packed, false);
+            source.notes.retain(|note| !printed.contains(note));
+            Ok(source)
+        }
         Origin::File(path, size) => upload(client, call, path, *size, progress).await,
         Origin::Url(url) => {
             progress.now("a controller is downloading the archive");

@@ -10,7 +10,6 @@ use pontoon_api::query::{LogQuery, OutputQuery, UploadQuery};
 use pontoon_api::states::{BuildState, DeploymentState};
 use pontoon_api::{Changed, Rollback, StartBuild, call};
 use pontoon_model::{AppName, BuildId, DeploymentId, ProjectName, ReleaseNumber};
-use pontoon_source::packed::secret_warning;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde::Deserialize;
@@ -205,7 +204,6 @@ async fn deploy(client: &Client, app: &AppName, folder: Option<PathBuf>, no_data
     let set_up = launch::unasked(client, app, &source, no_database).await?;
     let build = client.send(call::start_build(app, &StartBuild::of(source.digest))).await?;
     let mut notes = [set_up, source.notes, packed.warnings].concat();
-    notes.extend(packed.secrets.iter().map(|path| secret_warning(path)));
     if !manifest.secrets.is_empty() {
         notes.push("the commands under [secrets] were not run; a person's `pontoon deploy` sets those".to_owned());
     }

@@ -6,7 +6,17 @@ use http::Method;
 use pontoon_api::call;
 use serde_json::json;
 
-use crate::fixture::{Fixture, code, create_app, from_json, parsed};
+use crate::fixture::{Fixture, archive, code, create_app, from_json, parsed};
+
+#[tokio::test]
+async fn an_archive_with_secrets_gets_the_warnings_of_a_folder() {
+    let api = Fixture::with_apps().await;
+    let key = "-----BEGIN PRIVATE KEY-----";
+    let files = [("index.html", ""), (".env", "A=b"), (".env.example", ""), ("a.pem", key), ("cert.pem", "")];
+    let notes = api.upload("shop", archive(&files)).await.1["notes"].take();
+    let named = notes.as_array().unwrap().iter().filter_map(|note| note.as_str()?.split_once(" looks like a secret"));
+    assert_eq!(Vec::from_iter(named.map(|(start, _)| start)), ["warning: .env", "warning: a.pem"]);
+}
 
 #[tokio::test]
 async fn only_a_caller_that_may_change_variables_brings_back_old_ones() {

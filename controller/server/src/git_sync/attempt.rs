@@ -7,7 +7,6 @@ use pontoon_core::state::host_names::default_host;
 use pontoon_core::{State, level};
 use pontoon_model::git::{Attempt, GitRow, Outcome};
 use pontoon_model::{AppName, Build, BuildOutcome, BuildState, Commit, Phase};
-use pontoon_source::packed::secret_warning;
 
 use super::forge::{Status, Verdict};
 use super::task::Watcher;
@@ -174,14 +173,8 @@ impl Watcher {
         let api = &self.connection.api;
         let packed = self.checkout.pack(&attempt.commit.id, &self.connection.row()?.source, trusted).await?;
         let source = source::accept(api, app, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
-        let secrets = packed.secrets.iter().map(|path| secret_warning(path));
-        let notes: Vec<_> = source
-            .notes
-            .into_iter()
-            .chain(secrets)
-            .chain(packed.docker_note(&source.runtime))
-            .chain(packed.warnings)
-            .collect();
+        let notes: Vec<_> =
+            source.notes.into_iter().chain(packed.docker_note(&source.runtime)).chain(packed.warnings).collect();
         attempt.notes = noted(notes);
 
         // A previous leader may have started it, and not got to note that.

@@ -18,8 +18,9 @@ use tar::{Archive, Builder, Entry, EntryType};
 use super::Repository;
 use crate::ignore_rules::{DOCKER_IGNORE_FILE, DockerRules, IGNORE_FILE, MAX_RULES, Scope, leave_out, rules_of};
 use crate::pack_scope::pack_in_scope;
-use crate::packed::{Packed, SEARCHED_BYTES, header, is_secret};
+use crate::packed::{Packed, header};
 use crate::platforms::FLY_FILE;
+use crate::secrets::{SEARCHED_BYTES, is_secret};
 
 /// The folder with the files of Git LFS that were fetched, by their digests. It is within that for temporary files.
 pub const LARGE_FILES: &str = "large-files";

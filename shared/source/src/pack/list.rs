@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use crate::ignore_rules::{DockerRules, MAX_RULES, Scope, rules_of};
-use crate::packed::{SEARCHED_BYTES, is_secret};
+use crate::secrets::{SEARCHED_BYTES, is_secret};
 use ignore::{DirEntry, WalkBuilder};
 
 use super::{DOCKER_IGNORE_FILE, IGNORE_FILE, Origin};
