@@ -34,7 +34,7 @@ fn visit(options: Options, journey: &str) -> Result<()> {
         cluster.configure_controllers("source_networks = [\"127.0.0.1\"]\ndefault_catalogues = {}")?;
     }
     let source = app::copy_of("procfile-hello", folder.path())?;
-    let web = r#"web: [ -z "$BROKEN" ] || { echo "broken: $BROKEN"; exit 3; }; sleep ${SLOW:-0}; printf 'greeting: \033[32m%s\n' "$GREETING"; exec perl server.pl"#;
+    let web = r#"web: [ -z "$BROKEN" ] || { echo "broken: ${BROKEN#-}"; exit 3; }; sleep ${SLOW:-0}; printf 'greeting: \033[32m%s\n' "$GREETING"; exec perl server.pl"#;
     std::fs::write(source.join("Procfile"), web)?;
     std::fs::write(source.join("pontoon.toml"), "[env]\nGREETING = { required = true }")?;
     run(&python, &cluster, &source, journey)

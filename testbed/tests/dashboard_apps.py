@@ -136,7 +136,8 @@ def failed_deploy(visitor: Visitor, name: str) -> None:
     visitor.in_dialog("Cancel the deploy")
     visitor.sees("cancelled", "The live release is v3")
     visitor.press("link", "Variables")
-    set_variables(visitor, f"BROKEN={MARKUP}")
+    # The app prints it without the dash. The whole value would be hidden.
+    set_variables(visitor, f"BROKEN=-{MARKUP}")
     visitor.until("Failed")
     visitor.sees("exited with code 3", f"broken: {MARKUP}")
     visitor.check()

@@ -335,3 +335,30 @@ fn a_second_servo_is_refused_at_once_if_a_file_that_rules_it_out_is_known() -> R
     ensure!(refusal.contains("shop stays at one servo"), "{refusal}");
     Ok(())
 }
+
+#[test]
+fn a_printed_secret_reaches_nobody_who_may_not_read_variables() -> Result<()> {
+    let printing = "web: echo \"key $KEY\"; test -z \"$EXIT\" && exec python3 server.py\n";
+    let Some(shop) = Shop::deploy(&[("Procfile", printing)])? else { return Ok(()) };
+    shop.run("env set KEY=former-secret")?;
+    shop.run("env set KEY=present-secret")?;
+    let failed = shop.0.run(&["env", "set", "EXIT=1", "--app", "shop"])?.failed(1)?;
+    ensure!(failed.contains("key [hidden]") && !failed.contains("-secret"), "{failed}");
+
+    let created = shop.0.json(&["token", "create", "--name", "agent", "--scope", "deploy-only:shop"])?;
+    let as_agent = |words: &[&str]| {
+        let mut command = shop.0.command(&[words, &["--app", "shop"]].concat())?;
+        let output = command.env("PONTOON_TOKEN", created["token"].as_str().context("no token")?).output()?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(String::from_utf8(output.stdout)?)
+    };
+    until("both values in the log", PATIENCE, || {
+        let all = shop.run("logs --since 1h")?;
+        ensure!(all.contains("key former-secret") && all.contains("key present-secret"), "{all}");
+        Ok(())
+    })?;
+    let seen = as_agent(&["logs", "--since", "1h"])?;
+    ensure!(seen.contains("key [hidden]") && !seen.contains("-secret"), "{seen}");
+    ensure!(!as_agent(&["logs", "--grep", "key present"])?.contains("key"));
+    Ok(())
+}

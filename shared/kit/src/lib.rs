@@ -12,6 +12,7 @@ pub mod file;
 pub mod guard;
 #[cfg(unix)]
 pub mod lock;
+pub mod mask;
 pub mod metrics;
 pub mod network;
 pub mod own_address;

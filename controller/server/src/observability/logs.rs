@@ -22,6 +22,7 @@ use pontoon_proto::{LogChunk, LogEnd, LogLine as ProtoLine, LogRequest, LogSourc
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::secrets::Secrets;
 use crate::apps::servos::find_servo;
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
@@ -58,19 +59,24 @@ pub(crate) async fn build(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
     check(&filter, query.follow)?;
+    let secrets = Secrets::hidden_from(&caller, &api.cluster, &state, &app);
     let id: BuildId = parse_id(&build)?;
     let name = format!("build.{id}");
     let row = find_build(&state, &app, id)?;
     if let Some(blob) = row.settings.build_log {
         let lines = stored_log(&api, blob.digest, query.tail).await?;
-        return Ok(ndjson(filter, stream::iter(lines).map(move |line| log_line(&name, line))));
+        return Ok(ndjson(filter, secrets, stream::iter(lines).map(move |line| log_line(&name, line))));
     }
     if let Some(host) = &row.host {
         let log = api.logs.open(request(query, host.clone(), LogSource::Build(id))).await?;
-        return Ok(ndjson(filter, until_stopped(&api, &caller, log.flat_map(move |chunk| lines(&name, chunk)))));
+        return Ok(ndjson(
+            filter,
+            secrets,
+            until_stopped(&api, &caller, log.flat_map(move |chunk| lines(&name, chunk))),
+        ));
     }
     if !query.follow {
-        return Ok(ndjson(filter, stream::empty()));
+        return Ok(ndjson(filter, secrets, stream::empty()));
     }
     // The build has not started: respond now, and send lines once it has.
     let pending = api.clone();
@@ -81,7 +87,7 @@ pub(crate) async fn build(
             Err(error) => stream::iter([note(&name, error.to_string())]).right_stream().right_stream(),
         }
     });
-    Ok(ndjson(filter, until_stopped(&api, &caller, lines.flatten())))
+    Ok(ndjson(filter, secrets, until_stopped(&api, &caller, lines.flatten())))
 }
 
 /// The log of a build that has ended, as its agent has stored it.
@@ -123,10 +129,11 @@ pub(crate) async fn servo(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
     check(&filter, query.follow)?;
+    let secrets = Secrets::hidden_from(&caller, &api.cluster, &state, &app);
     let servo = find_servo(&state, &app, parse_id(&servo)?)?;
     let log = api.logs.open(request(query, servo.host.clone(), LogSource::Servo(servo.id))).await?;
     let name = source_name(servo);
-    Ok(ndjson(filter, until_stopped(&api, &caller, log.flat_map(move |chunk| lines(&name, chunk)))))
+    Ok(ndjson(filter, secrets, until_stopped(&api, &caller, log.flat_map(move |chunk| lines(&name, chunk)))))
 }
 
 /// The output of all servos of an app; with `follow`, also of those that start later.
@@ -139,6 +146,7 @@ pub(crate) async fn app(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
     check(&filter, query.follow)?;
+    let secrets = Secrets::hidden_from(&caller, &api.cluster, &state, &app);
     find_app(&state, &app)?;
     let (sender, receiver) = mpsc::channel(BUFFER);
     let reading = read_all(api.clone(), app, query, filter.since, state, sender.clone());
@@ -148,7 +156,7 @@ pub(crate) async fn app(
             () = sender.closed() => {}
         }
     });
-    Ok(ndjson(filter, until_stopped(&api, &caller, ReceiverStream::new(receiver))))
+    Ok(ndjson(filter, secrets, until_stopped(&api, &caller, ReceiverStream::new(receiver))))
 }
 
 async fn read_all(
@@ -291,7 +299,16 @@ fn until_stopped<S: Stream>(api: &Api, caller: &Caller, lines: S) -> impl Stream
     lines.take_until(api.shutdown.clone().cancelled_owned()).take_until(Box::pin(api.until_revoked(caller)))
 }
 
-fn ndjson(filter: LogFilter, lines: impl Stream<Item = LogLine> + Send + 'static) -> Response {
+fn ndjson(
+    filter: LogFilter,
+    mut secrets: Option<Secrets>,
+    lines: impl Stream<Item = LogLine> + Send + 'static,
+) -> Response {
+    // Before the filter, with which a secret could be guessed letter by letter.
+    let lines = lines.map(move |mut line| {
+        secrets.iter_mut().for_each(|secrets| secrets.hide(&mut line.text));
+        line
+    });
     let encoded = lines.filter(move |line| ready(filter.matches(line))).map(|line| {
         let mut bytes = serde_json::to_vec(&line)?;
         bytes.push(b'\n');

@@ -13,6 +13,7 @@ pub(crate) mod metrics;
 pub(crate) mod outages;
 pub(crate) mod problems;
 pub(crate) mod requests;
+mod secrets;
 pub(crate) mod status;
 pub(crate) mod usage;
 pub(crate) mod webhook;

@@ -6,6 +6,7 @@
 
 mod keeper;
 mod keys;
+mod masks;
 #[cfg(test)]
 pub(crate) mod tests;
 mod with_token;

@@ -218,7 +218,7 @@ impl AgentsService {
             ended = self.push_controllers(outbox), if capabilities.controllers => ended,
             ended = runtimes::push(self.runtimes.clone(), outbox), if session::level_of(&headers) >= runtimes::LEVEL => ended,
             ended = self.register_after_upgrades(&hello, cluster_level) => ended,
-            ended = reports.commit_all(&hello, index, &self.proposer, &self.feed) => Err(ended),
+            ended = reports.commit_all(&hello, index, &self.proposer, &self.feed, &self.sealing) => Err(ended),
             () = guard.replaced.cancelled() => Err(Status::aborted(REPLACED)),
             () = wait_until_leaderless(self.leadership.clone()) => {
                 // The session ends whether the agent reads this or not.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use pontoon_core::{Command, KeyedCommand, command, level};
+use pontoon_core::{Command, KeyedCommand, State, command, level};
 use pontoon_kit::next_tick;
 use pontoon_model::{
     BuildFacts, BuildId, BuildOutcome, Exit, HostName, IdempotencyKey, Incarnation, ServoId, ServoReport, ServoStatus,
@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use tonic::Status;
 
 use super::overwritten::{CHECK_EVERY, Committed};
+use crate::sealing::SealingKeys;
 use pontoon_consensus::{Proposer, StateFeed};
 
 /// No host runs more servos than this; an agent that reports more is broken.
@@ -76,6 +77,7 @@ impl PendingReports {
         index: u64,
         proposer: &Proposer,
         feed: &StateFeed,
+        sealing: &SealingKeys,
     ) -> Status {
         let mut committed = Committed::new(hello, index);
         loop {
@@ -86,8 +88,9 @@ impl PendingReports {
                     None => continue,
                 },
             }
-            let with_facts = feed.look(|state| state.feature_level() >= level::FACTS);
-            for stamped in self.take_commands(&hello.host, hello.incarnation, with_facts) {
+            let state = feed.snapshot();
+            let pending = self.take().without_secrets(&state, sealing);
+            for stamped in pending.commands(&hello.host, hello.incarnation, state.feature_level() >= level::FACTS) {
                 match commit(proposer, &stamped).await {
                     Ok(index) => committed.note(&stamped.command, index),
                     Err(why) => return Status::unavailable(format!("reports cannot be committed: {why}")),
@@ -96,9 +99,34 @@ impl PendingReports {
         }
     }
 
+    fn take(&self) -> Pending {
+        std::mem::take(&mut *self.lock())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Pending> {
+        // Plain data: a panic elsewhere leaves it usable.
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Pending {
+    fn without_secrets(mut self, state: &State, sealing: &SealingKeys) -> Self {
+        for report in self.servos.values_mut() {
+            if let (ServoStatus::Exited(exit), Some(servo)) = (&mut report.status, state.servo(report.servo)) {
+                sealing.hide_in(&mut exit.last_lines, state, &servo.app);
+            }
+        }
+        for (id, (outcome, _)) in &mut self.builds {
+            if let (BuildOutcome::Failed { last_lines, .. }, Some(build)) = (outcome, state.build(*id)) {
+                sealing.hide_in(last_lines, state, &build.app);
+            }
+        }
+        self
+    }
+
     /// Facts about builds are left out while a controller could not decode them.
-    fn take_commands(&self, host: &HostName, incarnation: Incarnation, with_facts: bool) -> Vec<KeyedCommand> {
-        let Pending { servos, builds } = std::mem::take(&mut *self.lock());
+    fn commands(self, host: &HostName, incarnation: Incarnation, with_facts: bool) -> Vec<KeyedCommand> {
+        let Self { servos, builds } = self;
         let servos: Vec<ServoReport> = servos.into_values().collect();
         let servos = servos.chunks(PER_COMMAND).map(|reports| {
             let reports = reports.to_vec();
@@ -112,11 +140,6 @@ impl PendingReports {
             .chain(builds)
             .map(|command| KeyedCommand { key: IdempotencyKey::born(0, rand::random()), command })
             .collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Pending> {
-        // Plain data: a panic elsewhere leaves it usable.
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -182,12 +205,12 @@ mod tests {
         let failed = BuildOutcome::Failed { reason: "x".into(), last_lines: vec!["y".repeat(9999); 99] };
         reports.add_build(BuildReport { build: BuildId(7), outcome: failed }, BuildFacts::default()).unwrap();
 
-        let commands = reports.take_commands(&host, Incarnation(1), true);
+        let commands = reports.take().commands(&host, Incarnation(1), true);
         assert_eq!(commands.len(), 120_usize.div_ceil(PER_COMMAND) + 1);
         for stamped in &commands {
             assert!(stamped.encode().unwrap().len() <= 512 * 1024);
         }
-        assert!(reports.take_commands(&host, Incarnation(1), true).is_empty());
+        assert!(reports.take().commands(&host, Incarnation(1), true).is_empty());
     }
 
     #[test]

@@ -1,27 +1,15 @@
 //! Removes secrets from text: known values, and what looks like one.
 
-use std::cmp::Reverse;
+use pontoon_kit::mask::{HIDDEN, Mask};
 
-const HIDDEN: &str = "[hidden]";
-/// Shorter values, such as `true` or `8080`, would hide much and protect nothing.
-const SHORTEST_VALUE: usize = 6;
 /// This many letters and digits in a row are a token, a key or a hash.
 const LONGEST_WORD: usize = 32;
 /// In the name before a `=`.
 const SECRET_NAMES: [&str; 4] = ["pass", "secret", "token", "key"];
 
 pub(super) fn without_secrets(text: &str, values: &[String]) -> String {
-    let mut known = Vec::new();
-    for line in values.iter().flat_map(|value| value.lines()).map(str::trim) {
-        // Also as it stands in JSON, and in a log's quotes.
-        let quoted = serde_json::Value::from(line).to_string();
-        let password = line.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@')?.0.split_once(':'));
-        known.extend([line, &quoted[1..quoted.len() - 1], password.unwrap_or_default().1].map(str::to_owned));
-    }
-    known.retain(|value| value.len() >= SHORTEST_VALUE);
-    // One may contain another.
-    known.sort_by_key(|value| Reverse(value.len()));
-    let text = known.iter().fold(text.to_owned(), |text, value| text.replace(value, HIDDEN));
+    let mut text = text.to_owned();
+    Mask::of(values).hide(&mut text);
 
     let (mut shown, mut before) = (String::new(), "");
     let ends_word = |c: char| c.is_whitespace() || "\"'`".contains(c);

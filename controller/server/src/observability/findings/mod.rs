@@ -19,7 +19,9 @@ use pontoon_model::{App, AppName, Deployment, Phase, Release, Servo, ServoStatus
 use pontoon_proto::ReportedUsage;
 use pontoon_proto::observed::{Observed, Symptom};
 
+use super::secrets::Secrets;
 use crate::rest::Api;
+use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::params::find_app;
@@ -27,10 +29,16 @@ use crate::sessions::empty_databases::Content;
 
 pub(crate) async fn show(
     Context(api): Context<Api>,
+    caller: Caller,
     Path(app): Path<AppName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<Findings>> {
-    Ok(Json(of_app(&api, &state, find_app(&state, &app)?).await))
+    let mut found = of_app(&api, &state, find_app(&state, &app)?).await;
+    if let Some(mut secrets) = Secrets::hidden_from(&caller, &api.cluster, &state, &app) {
+        let texts = found.findings.iter_mut().flat_map(|one| [&mut one.id, &mut one.evidence, &mut one.fix]);
+        texts.chain(&mut found.dismissed).for_each(|text| secrets.hide(text));
+    }
+    Ok(Json(found))
 }
 
 pub(crate) async fn dismiss(
