@@ -82,7 +82,7 @@ enum Other {
     /// Print a short guide for coding agents
     Guide,
     /// Serve tools to a coding agent, with the Model Context Protocol on standard input and output
-    Mcp,
+    Mcp(mcp::McpArgs),
     /// Print the JSON Schema of a configuration file, for editors
     Schema(schema::SchemaArgs),
     /// Print the completion script for a shell
@@ -132,7 +132,7 @@ fn run_other(command: Other, global: &GlobalArgs) -> anyhow::Result<()> {
             let guide = include_str!("../../../docs/coding-agents.md").trim_end();
             Ok(output::print(global.output, guide, str::to_owned)?)
         }
-        Other::Mcp => mcp::run(global),
+        Other::Mcp(args) => mcp::run(global, &args),
         Other::Schema(args) => schema::run(&args),
         Other::Completions(args) => completions::run(&args, Cli::command()),
     }

@@ -16,13 +16,18 @@ fn findings(env: (u16, String)) -> Value {
         ("GET /v1/apps/shop/findings", vec![(200, json!({ "output": format!("key {SECRET}") }).to_string())]),
         ("GET /v1/apps/shop/env", vec![env]),
     ]));
+    result(&controller, &["mcp"], "findings")
+}
+
+fn result(controller: &Controller, arguments: &[&str], tool: &str) -> Value {
     let folder = tempfile::tempdir().unwrap();
-    let mut server = command(folder.path(), &["mcp"], Some(&format!("http://{}", controller.address)));
+    let mut server = command(folder.path(), arguments, Some(&format!("http://{}", controller.address)));
+    server.current_dir(folder.path()).env("HOME", folder.path());
     let mut server = server.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let (mut input, output) = (server.stdin.take().unwrap(), BufReader::new(server.stdout.take().unwrap()));
     let client = json!({ "name": "test", "version": "1" });
     let hello = json!({ "protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": client });
-    let call = json!({ "name": "findings", "arguments": { "app": "shop" } });
+    let call = json!({ "name": tool, "arguments": { "app": "shop" } });
     for message in [
         json!({ "jsonrpc": "2.0", "id": 1, "method": "initialize", "params": hello }),
         json!({ "jsonrpc": "2.0", "method": "notifications/initialized" }),
@@ -64,4 +69,12 @@ fn a_line_that_is_not_json_is_answered_and_the_session_goes_on() {
     assert_eq!(answers.next(), Some((json!(1), Value::Null)));
     drop(input);
     server.wait().unwrap();
+}
+
+#[test]
+fn nothing_is_uploaded_from_the_root_or_a_home_folder() {
+    let (controller, app) = (Controller::start(BTreeMap::new()), tempfile::tempdir().unwrap());
+    let is_refused = |arguments: &[&str]| result(&controller, arguments, "deploy").to_string().contains("--folder");
+    assert!(is_refused(&["mcp"]) && is_refused(&["mcp", "--folder", "/"]));
+    assert!(!is_refused(&["mcp", "--folder", app.path().to_str().unwrap()]));
 }

@@ -5,6 +5,7 @@ mod tools;
 
 use std::borrow::Cow;
 use std::io::{self, Write};
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use anyhow::Context;
@@ -35,10 +36,21 @@ const INSTRUCTIONS: &str = "Pontoon builds the app in a folder and runs it. Call
 
 struct Server(Rc<Client>);
 
+#[derive(Debug, clap::Args)]
+pub struct McpArgs {
+    /// The only folder from which it may upload [default: the current one]
+    #[arg(long, value_name = "PATH")]
+    folder: Option<PathBuf>,
+}
+
 /// Returns when the client has closed standard input.
-pub fn run(global: &GlobalArgs) -> anyhow::Result<()> {
+pub fn run(global: &GlobalArgs, args: &McpArgs) -> anyhow::Result<()> {
     block_on(LocalSet::new().run_until(async {
         let server = Server(Session::open(global.output, global.context.as_deref())?.client.into());
+        if let Some(folder) = &args.folder {
+            std::env::set_current_dir(folder)
+                .with_context(|| format!("cannot open the folder {}", folder.display()))?;
+        }
         let serving = server.serve((json_lines(), tokio::io::stdout())).await;
         serving.context("no MCP client has connected; let your coding agent start this command")?.waiting().await?;
         Ok(())

@@ -57,7 +57,7 @@ pub(super) enum Call {
     /// deploy it gets the databases and secrets that its source needs.
     Deploy {
         app: AppName,
-        /// In the directory in which this server was started; that directory by default.
+        /// In the server's own folder; that folder by default.
         folder: Option<PathBuf>,
         /// True if a first deploy must create no database.
         no_database: Option<bool>,
@@ -216,8 +216,22 @@ async fn deploy(client: &Client, app: &AppName, folder: Option<PathBuf>, no_data
 /// Otherwise a model could upload any folder of the machine, and read it from the app's log.
 fn within_directory(path: &Path) -> anyhow::Result<PathBuf> {
     let top = std::env::current_dir()?.canonicalize()?;
+    let home = std::env::home_dir().and_then(|home| home.canonicalize().ok());
+    ensure!(
+        !has_private_files(&top, home.as_deref()),
+        "this server runs in {}, which has more than an app, so it uploads nothing; ask the person to add `--folder \
+         PATH` to the command `pontoon mcp`",
+        top.display()
+    );
     let resolved = path.canonicalize().ok().filter(|resolved| resolved.starts_with(&top));
     resolved.with_context(|| format!("{} is not in {}, where this server was started", path.display(), top.display()))
+}
+
+/// Whether it is a home folder, or has one in it.
+fn has_private_files(folder: &Path, home: Option<&Path>) -> bool {
+    let is_homes = |path: &Path| ["/home", "/Users"].map(Path::new).contains(&path);
+    let is_at_top = folder.parent().is_none_or(is_homes) || is_homes(folder) || folder == Path::new("/root");
+    is_at_top || home.is_some_and(|home| home.starts_with(folder))
 }
 
 fn started(changed: Changed) -> anyhow::Result<Value> {
