@@ -86,7 +86,8 @@ pub(crate) async fn begin(
     let error = result.as_ref().err().map(ApiError::code);
     // Nothing limits how often these come.
     if !matches!(error, Some(ErrorCode::TooManyFailures | ErrorCode::Busy | ErrorCode::NotFound)) {
-        api.audit.record_sign_in(SignInAttempt { from, user, error });
+        let pending = result.as_ref().ok().and_then(|session| session.body.pending);
+        api.audit.record_sign_in(SignInAttempt { from, user, pending, error });
     }
     result
 }

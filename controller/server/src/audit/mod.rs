@@ -110,6 +110,7 @@ pub struct SignInAttempt {
     pub from: IpAddr,
     /// If it names an account.
     pub user: Option<pontoon_model::accounts::Email>,
+    pub pending: Option<pontoon_model::accounts::Pending>,
     pub error: Option<ErrorCode>,
 }
 

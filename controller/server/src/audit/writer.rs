@@ -95,6 +95,7 @@ impl Writer {
                 let (path, app) = path_and_app(&change.uri);
                 let record = AuditRecord {
                     user: change.token.owner.clone(),
+                    is_personal_token: is_personal(&change.token),
                     token: Some(change.token.id),
                     token_name: Some(change.token.name.clone()),
                     from: Some(change.from.to_string()),
@@ -111,6 +112,7 @@ impl Writer {
             }
             Event::DeniedRequest(denied) => AuditRecord {
                 user: denied.token.as_ref().and_then(|token| token.owner.clone()),
+                is_personal_token: denied.token.as_deref().is_some_and(is_personal),
                 token: denied.token.as_ref().map(|token| token.id),
                 token_name: denied.token.map(|token| token.name.clone()),
                 from: Some(denied.from.to_string()),
@@ -129,6 +131,7 @@ impl Writer {
             },
             Event::SignIn(attempt) => AuditRecord {
                 user: attempt.user,
+                pending: attempt.pending,
                 from: Some(attempt.from.to_string()),
                 action: pontoon_api::Endpoint::SignIn.name().to_owned(),
                 status: attempt.error.map_or(200, ErrorCode::status),
@@ -158,6 +161,7 @@ impl Writer {
                 let (path, app) = path_and_app(&terminal.uri);
                 AuditRecord {
                     user: terminal.token.owner.clone(),
+                    is_personal_token: is_personal(&terminal.token),
                     token: Some(terminal.token.id),
                     token_name: Some(terminal.token.name.clone()),
                     from: Some(terminal.from.to_string()),
@@ -201,4 +205,8 @@ fn put(lines: &mut Vec<u8>, record: &AuditRecord) {
     if serde_json::to_writer(&mut *lines, record).is_ok() {
         lines.push(b'\n');
     }
+}
+
+fn is_personal(token: &pontoon_model::ApiToken) -> bool {
+    token.owner.is_some() && token.session.is_none()
 }

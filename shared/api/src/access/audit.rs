@@ -61,6 +61,12 @@ pub struct AuditRecord {
     /// The person who has asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<Email>,
+    /// Whether `token` is one that this person has created, and not their session.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_personal_token: bool,
+    /// What a sign-in still lacks. Until then its session can do nothing else.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pending: Option<pontoon_model::accounts::Pending>,
     /// Who did what to which thing, for people. It never has the value of a variable or another secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sentence: Option<String>,

@@ -87,6 +87,9 @@ fn actor(record: &AuditRecord) -> String {
         return format!("Root on the controller {}", record.controller);
     }
     match record {
+        AuditRecord { user: Some(user), token_name: Some(name), is_personal_token: true, .. } => {
+            format!("The token \"{name}\" of {user}")
+        }
         AuditRecord { user: Some(user), .. } => user.to_string(),
         AuditRecord { token_name: Some(name), .. } if !name.is_empty() => format!("The token \"{name}\""),
         AuditRecord { token: Some(id), .. } => format!("The token {id}"),
@@ -104,6 +107,7 @@ fn deed_of(record: &AuditRecord) -> String {
         "NoToken" => "use the API without a token".to_owned(),
         "WrongToken" => "use the API with a wrong token".to_owned(),
         "ExpiredToken" => "use the API with an expired token".to_owned(),
+        "SignIn" if record.pending.is_some() => "pass only the first step of signing in".to_owned(),
         "JoinCluster" => "join the cluster".to_owned(),
         "RecoverAdminToken" => "create an admin token".to_owned(),
         "PurgeOnController" => of_endpoint(Endpoint::Purge).unwrap_or_default(),

@@ -90,3 +90,13 @@ fn old_records_say_what_their_path_tells() {
         assert_eq!(of(&record(action, path, 200), None), format!("me@example.org {expected}."));
     }
 }
+
+#[test]
+fn a_token_is_told_from_its_owner_and_a_password_from_a_sign_in() {
+    let session = AuditRecord { token_name: Some("CI".into()), ..record("SignIn", "", 200) };
+    assert_eq!(of(&session, None), "me@example.org signed in.");
+    let half = AuditRecord { pending: Some(pontoon_model::accounts::Pending::Code), ..session.clone() };
+    assert_eq!(of(&half, None), "me@example.org passed only the first step of signing in.");
+    let token = AuditRecord { is_personal_token: true, ..session };
+    assert_eq!(of(&token, Some("restart shop".into())), "The token \"CI\" of me@example.org restarted shop.");
+}
