@@ -81,9 +81,12 @@ def settings(visitor: Visitor, folder: str, controllers: list[int]) -> None:
 def team(visitor: Visitor) -> None:
     visitor.press("link", "People")
     people = visitor.page.url
-    visitor.in_dialog("Invite", {"E-mail address": "me@example.org"})
-    visitor.sees(people.replace("/people", "/sign-in/invitation"))
+    visitor.in_dialog("Invite", {"E-mail address": "me@example.org", "Admin of the whole cluster": "on"})
+    visitor.sees(people.replace("/people", "/sign-in/invitation"), "roles: cluster admin")
     visitor.press("link", "Continue")
+    visitor.in_dialog("Invite", {"E-mail address": "me@example.org"})
+    visitor.sees("This replaces the roles of me@example.org (cluster admin)")
+    visitor.open("/people")
     visitor.in_dialog("Invite", {"E-mail address": "dev@example.org"})
     visitor.sees("this account has no role")
     visitor.send("Invite")

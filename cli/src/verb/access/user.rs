@@ -26,6 +26,9 @@ pub enum Verb {
         link: LinkArgs,
         #[command(flatten)]
         roles: RolesArgs,
+        /// Remove the other roles of somebody who is invited already, or was reset
+        #[arg(long)]
+        replace: bool,
     },
     /// List the accounts with their roles
     List,
@@ -113,8 +116,8 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::List => {
             Ok(output::print(session.format, &session.client.send(call::list_users()).await?, |all| list(all))?)
         }
-        Verb::Create { link, roles } => {
-            let invite = InviteUser { email: link.email.clone(), roles: roles.into(), link: link.options() };
+        Verb::Create { link, roles, replace } => {
+            let invite = InviteUser { email: link.email.clone(), roles: roles.into(), link: link.options(), replace };
             print_link(session, call::invite_user(&invite), link.mail).await
         }
         Verb::Reset { link, totp } => {
@@ -143,8 +146,9 @@ async fn print_link(session: &Session, call: Call<Invitation>, mail: bool) -> an
         );
     }
     let sent = if mail && made.mail_error.is_none() { "this link was sent" } else { "send this link" };
+    let roles = made.roles.as_ref().map(|roles| format!(" ({roles})")).unwrap_or_default();
     output::note(&format!(
-        "{sent} to {}; it works once, and expires in {}",
+        "{sent} to {}{roles}; it works once, and expires in {}",
         made.email,
         exactly(Duration::from_secs(made.ttl_seconds))
     ));

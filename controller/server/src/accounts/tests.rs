@@ -209,3 +209,15 @@ async fn tickets_go_only_to_the_balancers_of_ones_own_apps() {
     }
     api.refuses(&api.person("outsider", json!({})).await, enter("https://shop.localhost/"), "belongs to no app").await;
 }
+
+#[tokio::test]
+async fn an_invitation_names_its_roles_and_removes_none_unasked() {
+    let api = Fixture::with_apps().await;
+    api.until_newest_level().await;
+    let invite = |admin: bool, replace: bool| {
+        call::invite_user(&from_json(json!({"email": email("ana"), "roles": {"admin": admin}, "replace": replace})))
+    };
+    assert!(api.ok(TOKEN, invite(true, false)).await.roles.unwrap().admin);
+    api.refuses(TOKEN, invite(false, false), "would remove (cluster admin)").await;
+    assert!(api.ok(TOKEN, invite(false, true)).await.roles.unwrap().is_empty());
+}

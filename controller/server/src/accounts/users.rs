@@ -54,10 +54,16 @@ pub(crate) async fn invite(
     caller: Caller,
     Json(body): Json<InviteUser>,
 ) -> ApiResult<Applied<Invitation>> {
-    let InviteUser { email, roles, link } = body;
+    let InviteUser { email, roles, link, replace } = body;
     let state = cluster.newest_state().await?;
-    let takes_roles = state.user(&email).is_some_and(|user| !user.can_sign_in() && !roles.includes(&user.roles));
-    let key = if takes_roles { Key::none().raising(EarlyRaise::InviteAgain) } else { Key::none() };
+    let demoted = state.user(&email).filter(|user| !user.can_sign_in() && !roles.includes(&user.roles));
+    if let Some(user) = demoted.filter(|_| !replace) {
+        return Err(ApiError::conflict(format!(
+            "{email} has roles that this invitation would remove ({}); name those too, or add --replace",
+            user.roles
+        )));
+    }
+    let key = if demoted.is_some() { Key::none().raising(EarlyRaise::InviteAgain) } else { Key::none() };
     make_link(&cluster, &caller, key, email, link, |invitation, ttl| UserChange::Invite { invitation, ttl, roles })
         .await
 }
@@ -85,6 +91,10 @@ async fn make_link(
     let server = options.mail.then(|| smtp_server(cluster, &state)).transpose()?;
     let (code, ttl) = (new_secret(), options.ttl_seconds.map_or(LINK_LIFE, Duration::from_secs));
     let command = ChangeUser { email: email.clone(), change: change(Digest::of(code.as_bytes()), ttl) };
+    let roles = match &command.change {
+        UserChange::Invite { roles, .. } => Some(roles.clone()),
+        _ => state.user(&email).map(|user| user.roles.clone()),
+    };
     let (_, index) = cluster.propose(key.sent_by(caller), command).await?;
     let address = state.edge().dashboard().map(ToString::to_string).unwrap_or_default();
     let (link, mut mail_error) = (format!("{address}{INVITATION_PAGE}?code={code}"), None);
@@ -97,7 +107,7 @@ async fn make_link(
             Mail { id: new_secret(), to: Some(email.to_string()), subject: format!("Your account at {address}"), body };
         mail_error = mail::send(&server, mail, MAIL_TIMEOUT).await.err();
     }
-    Ok(Applied { index, body: Invitation { email, link, ttl_seconds: ttl.as_secs(), mail_error } })
+    Ok(Applied { index, body: Invitation { email, link, ttl_seconds: ttl.as_secs(), roles, mail_error } })
 }
 
 fn smtp_server(cluster: &Cluster, state: &State) -> ApiResult<Url> {

@@ -58,6 +58,9 @@ pub struct InviteUser {
     pub roles: Roles,
     #[serde(default)]
     pub link: LinkOptions,
+    /// Whether an invited or reset person may lose roles. Otherwise such an invitation is refused.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -84,6 +87,9 @@ pub struct Invitation {
     /// Only a path if the dashboard has no address.
     pub link: String,
     pub ttl_seconds: u64,
+    /// What the link's account may do.
+    #[serde(default)]
+    pub roles: Option<Roles>,
     /// Why the e-mail was not sent. The link works anyway.
     pub mail_error: Option<String>,
 }

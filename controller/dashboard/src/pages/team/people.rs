@@ -4,7 +4,7 @@ use http::HeaderMap;
 use http::header::ORIGIN;
 use pontoon_api::accounts::{ChangeUser, Invitation, InviteUser, ResetUser, User};
 use pontoon_kit::clock;
-use pontoon_model::accounts::{Role, Roles};
+use pontoon_model::accounts::{Email, Role, Roles};
 
 use crate::pages::prelude::*;
 use crate::pages::projects::members::role_field;
@@ -37,7 +37,7 @@ async fn show(api: Api) -> Answer<Markup> {
         Field::email("email", "E-mail address").required(),
         Field::one_of("project", "Project", projects).or_none("None"),
         role_field(Role::Developer).hint("It counts only with a project."),
-        Field::switch("admin", "Admin of the whole cluster", users.is_empty()),
+        Field::switch("admin", "Admin of the whole cluster", false),
     ]);
     Ok(Page::of(Section::People)
         .action(invite.dialog("You get a link to send to them."))
@@ -63,7 +63,7 @@ fn actions(user: &User) -> Markup {
     }
 }
 
-fn link_page(headers: &HeaderMap, Invitation { email, link, ttl_seconds, .. }: &Invitation) -> Markup {
+fn link_page(headers: &HeaderMap, Invitation { email, link, ttl_seconds, roles, .. }: &Invitation) -> Markup {
     let (base, partial) = match headers.get(ORIGIN).and_then(|origin| origin.to_str().ok()) {
         _ if !link.starts_with('/') => ("", ""),
         Some(origin) => (origin, " Others may not reach this address; under HTTPS the dashboard gets a public one."),
@@ -73,6 +73,7 @@ fn link_page(headers: &HeaderMap, Invitation { email, link, ttl_seconds, .. }: &
         "Send it now: it is not shown again. It works once, and expires in {} hours.{partial}",
         ttl_seconds / 3600
     );
+    let about = roles.as_ref().map(|roles| format!("The account's roles: {roles}. ")).unwrap_or_default() + &about;
     Page::of(Section::People).secret(&format!("Link for {email}"), &about, &format!("{base}{link}"))
 }
 
@@ -81,17 +82,19 @@ async fn invite(form: Submitted, headers: HeaderMap) -> Answer<Markup> {
         admin: form.is_on("admin"),
         projects: form.optional("project")?.zip(form.optional("role")?).into_iter().collect(),
     };
-    if !roles.admin && roles.projects.is_empty() {
-        let why = "Without a project, this account has no role and sees no apps. Choose one, or give it a role later.";
-        form.confirm(notices(Tone::Warning, [why]))?;
+    let (email, users): (Email, _) = (form.get("email")?, form.api.send(call::list_users()).await?);
+    let demoted = users.iter().find(|user| user.email == email && !roles.includes(&user.roles));
+    let without_role =
+        "Without a project, this account has no role and sees no apps. Choose one, or give it a role later.";
+    let mut warnings = Vec::from_iter(roles.is_empty().then(|| without_role.to_owned()));
+    warnings.extend(demoted.map(|user| {
+        format!("This replaces the roles of {email} ({}). To add a role, go to its project's page.", user.roles)
+    }));
+    if !warnings.is_empty() {
+        form.confirm(notices(Tone::Warning, warnings))?;
     }
-    Ok(link_page(
-        &headers,
-        &form
-            .send(call::invite_user(&InviteUser { email: form.get("email")?, roles, link: Default::default() }))
-            .await
-            .about("email")?,
-    ))
+    let invite = InviteUser { email, roles, link: Default::default(), replace: demoted.is_some() };
+    Ok(link_page(&headers, &form.send(call::invite_user(&invite)).await.about("email")?))
 }
 
 async fn reset(form: Submitted, headers: HeaderMap) -> Answer<Markup> {

@@ -50,7 +50,7 @@ async fn commands_of_0_3_reach_level_6_and_stay_there() {
         for (path, body) in [
             (SERVICES, json!({"name": "db", "kind": "postgres", "project": "team"})),
             ("/v1/projects/team/clone", json!({"to": "staging", "detach": true})),
-            ("/v1/users", json!({"email": "ann@example.org"})),
+            ("/v1/users", json!({"email": "ann@example.org", "replace": true})),
         ] {
             let api = upgraded_from(level).await;
             post(&api, "/v1/projects", json!({"project": "team"}), (200, level)).await;
