@@ -57,3 +57,12 @@ pub(crate) fn paragraphs(app: &AppName, found: &Findings) -> String {
     }
     text
 }
+
+/// A sentence for each volume that files outside volumes have become.
+pub(crate) fn adopted_volumes(app: &AppName, data: &pontoon_api::data::volumes::AppData) -> Vec<String> {
+    let adopted = data.volumes.iter().filter(|volume| !volume.adopted.is_empty());
+    Vec::from_iter(adopted.map(|volume| {
+        let paths = pontoon_model::list_paths(&volume.adopted);
+        format!("{app} keeps {} in the volume {} on {}", output::one_line(&paths), volume.name, volume.host)
+    }))
+}

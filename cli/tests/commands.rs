@@ -516,7 +516,7 @@ fn destroy_needs_yes_or_a_terminal() {
     let refused = controller.pontoon(Path::new("/"), &["app", "destroy", "guestbook"]);
     assert_ended(&refused, 2);
     assert!(text(&refused.stderr).contains("--yes"));
-    assert_eq!(controller.requests(), ["GET /v1/apps/guestbook"]);
+    assert_eq!(controller.requests(), ["GET /v1/apps/guestbook/findings", "GET /v1/apps/guestbook"]);
     assert_ended(&controller.pontoon(Path::new("/"), &["app", "destroy", "guestbook", "--yes"]), 0);
 }
 

@@ -9,7 +9,7 @@ mod protect;
 mod restore;
 pub(crate) mod service;
 mod trash;
-pub(crate) mod volume;
+mod volume;
 
 use clap::Subcommand;
 

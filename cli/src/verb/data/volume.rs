@@ -1,6 +1,6 @@
 //! `pontoon volume`: folders of apps that outlive their servos.
 
-pub(crate) mod adopt;
+mod adopt;
 mod files;
 pub(super) mod ranges;
 pub(super) mod replica;

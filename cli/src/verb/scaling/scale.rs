@@ -13,10 +13,10 @@ use pontoon_model::{AppName, CpuMillis, MemoryBytes, ProcessName, SiteName};
 use crate::args::{AppArg, WaitArg};
 use crate::client::Client;
 use crate::error::Usage;
+use crate::findings::adopted_volumes;
 use crate::progress::Progress;
 use crate::scale::{list, total};
 use crate::session::{Session, app_of};
-use crate::verb::data::volume::adopt::adopted_volumes;
 use crate::{output, wait};
 
 /// How long to wait for the new scale. A servo that is not ready by then has missed its readiness deadline.

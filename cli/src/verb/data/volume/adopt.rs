@@ -6,8 +6,9 @@ use anyhow::bail;
 use pontoon_api::call;
 use pontoon_api::data::volumes::{Adopt, AppData};
 use pontoon_api::states::ServoState;
-use pontoon_model::{AppName, Fate, list_paths};
+use pontoon_model::{AppName, Fate};
 
+use crate::findings::adopted_volumes;
 use crate::session::Session;
 use crate::{operation, output, wait};
 
@@ -37,15 +38,6 @@ pub(super) async fn until_running(session: &Session, app: &AppName) -> anyhow::R
         tokio::time::sleep(wait::POLL).await;
     }
     Ok(())
-}
-
-/// A sentence for each.
-pub(crate) fn adopted_volumes(app: &AppName, data: &AppData) -> Vec<String> {
-    let adopted = data.volumes.iter().filter(|volume| !volume.adopted.is_empty());
-    Vec::from_iter(adopted.map(|volume| {
-        let paths = list_paths(&volume.adopted);
-        format!("{app} keeps {} in the volume {} on {}", output::one_line(&paths), volume.name, volume.host)
-    }))
 }
 
 fn describe(app: &AppName, data: &AppData) -> String {
