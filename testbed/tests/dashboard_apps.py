@@ -5,6 +5,9 @@ from pathlib import Path
 from playwright.sync_api import expect
 from visitor import MARKUP, Visitor
 
+# It is no variable's whole value, since those are hidden in the last lines of a failure.
+LAST_WORDS = MARKUP.replace("alert(1)", "alert(2)")
+
 
 def every_day(visitor: Visitor, folder: str, name: str) -> None:
     create(visitor, folder, name)
@@ -136,13 +139,12 @@ def failed_deploy(visitor: Visitor, name: str) -> None:
     visitor.in_dialog("Cancel the deploy")
     visitor.sees("cancelled", "The live release is v3")
     visitor.press("link", "Variables")
-    # The app prints it without the dash. The whole value would be hidden.
-    set_variables(visitor, f"BROKEN=-{MARKUP}")
+    set_variables(visitor, f"BROKEN=-{LAST_WORDS}")
     visitor.until("Failed")
-    visitor.sees("exited with code 3", f"broken: {MARKUP}")
+    visitor.sees("exited with code 3", f"broken: {LAST_WORDS}")
     visitor.check()
     visitor.open(f"/apps/{name}")
-    visitor.sees(f"broken: {MARKUP}")
+    visitor.sees(f"broken: {LAST_WORDS}")
     visitor.check()
     visitor.press("link", "Releases")
     assert "v5 failed" in visitor.text() and "to v5" not in visitor.text(), visitor.text()
@@ -169,7 +171,7 @@ def preview_and_rollback(visitor: Visitor, folder: str, name: str) -> None:
     # Only servos that are gone have printed it.
     visitor.open(f"/apps/{name}/logs")
     visitor.send("Filter", {"Lines that contain": "BROKEN:"})
-    visitor.until(f"broken: {MARKUP}", reload=True)
+    visitor.until(f"broken: {LAST_WORDS}", reload=True)
     assert "greeting" not in visitor.text()
     visitor.page.get_by_text("Servo and time").press("Enter")
     visitor.send("Filter", {"Until (UTC)": "2001-01-01T00:00:01"})
