@@ -20,12 +20,13 @@ impl Mask {
         mask
     }
 
-    /// Adds each line of a value, also as it stands in quotes, and the password if the line is a URL.
+    /// Adds each line of a value, also as it stands in JSON, and the password if the line is a URL.
     pub fn add(&mut self, value: &str) {
         for line in value.lines().map(str::trim) {
-            let quoted = line.replace('\\', "\\\\").replace('"', "\\\"");
+            let json = serde_json::Value::from(line).to_string();
+            let quoted = &json[1..json.len() - 1];
             let password = line.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@')?.0.split_once(':'));
-            let forms = [line, &quoted, password.unwrap_or_default().1].into_iter();
+            let forms = [line, quoted, password.unwrap_or_default().1].into_iter();
             let secret = forms.filter(|form| form.len() >= SHORTEST && !WORDS.contains(form));
             self.0.extend(secret.map(|form| (Reverse(form.len()), form.to_owned())));
         }
@@ -52,11 +53,13 @@ mod tests {
 
     #[test]
     fn values_are_hidden_in_the_forms_in_which_apps_print_them() {
-        let mask = Mask::of(["postgres://shop:seven-herons@db/shop", "first line\nsay \"hi\"", "production", "8080"]);
+        let url = "postgres://shop:seven-herons@db/shop";
+        let mask = Mask::of([url, "first line\nsay \"hi\"", "with\ta\u{1}tab", "production", "8080"]);
         for (text, shown) in [
             ("no postgres://shop:seven-herons@db/shop!", "no [hidden]!"),
             ("password=seven-herons", "password=[hidden]"),
             (r#"first line, "say \"hi\"""#, r#"[hidden], "[hidden]""#),
+            (r#"{"key":"with\ta\u0001tab"}"#, r#"{"key":"[hidden]"}"#),
             ("production on 8080", "production on 8080"),
         ] {
             let mut text = text.to_owned();

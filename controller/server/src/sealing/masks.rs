@@ -25,6 +25,9 @@ impl SealingKeys {
 
     /// For lines that are stored without encryption, and that everybody who sees the app can read.
     pub(crate) fn hide_in(&self, lines: &mut [String], state: &State, app: &AppName) {
+        if lines.is_empty() {
+            return;
+        }
         let mut mask = Mask::default();
         match self.add_to_mask(&mut mask, state, app) {
             Ok(()) => lines.iter_mut().for_each(|line| mask.hide(line)),
