@@ -5,9 +5,13 @@ use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt, lchown, symlink};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use pontoon_model::{MemoryBytes, Written};
+use rayon::ThreadPoolBuilder;
+use rayon::iter::{IntoParallelIterator, ParallelIterator};
 use rustix::fs::{SeekFrom as Sparse, seek};
 
 use crate::host::disk;
@@ -22,6 +26,10 @@ const CHECK_EVERY: u64 = 1 << 20;
 const BLOCK: usize = 64 << 10;
 /// In milliseconds. The times of files lag behind the clock, and some file systems keep only seconds.
 const CLOCK_MARGIN: u64 = 1_100;
+/// The kernel's work for each file takes most of the time. More threads would take it from the host's apps.
+const THREADS: usize = 4;
+/// In bytes. A thread that waits for one folder takes on another, so it goes deeper than the folders do.
+const STACK: usize = 64 << 20;
 
 pub(super) struct Mirror<'a> {
     writable: &'a Writable,
@@ -30,16 +38,18 @@ pub(super) struct Mirror<'a> {
     since: u64,
     /// The container has stopped, so a file that changes or goes away is an error.
     is_last: bool,
-    written: u64,
-    unchecked: u64,
+    written: AtomicU64,
+    /// They are copied one at a time, so that no two count on the same free space.
+    large_file: Mutex<()>,
     /// Of the current place.
-    files: u64,
-    size: u64,
+    files: AtomicU64,
+    size: AtomicU64,
 }
 
 impl<'a> Mirror<'a> {
     pub(super) fn new(writable: &'a Writable, copy: Folder, since: u64, is_last: bool) -> Self {
-        Self { writable, copy, since, is_last, written: 0, unchecked: 0, files: 0, size: 0 }
+        let (written, large_file, files, size) = Default::default();
+        Self { writable, copy, since, is_last, written, large_file, files, size }
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {
@@ -53,20 +63,25 @@ impl<'a> Mirror<'a> {
         with_journals(name).try_for_each(|name| remove(&parent.entry(name)))
     }
 
-    /// Also counts its files.
-    pub(super) fn copy_place(&mut self, path: &Path, place: &mut Written) -> io::Result<()> {
-        (self.files, self.size) = (0, 0);
+    /// Also counts their files.
+    pub(super) fn copy_places(&self, places: &mut BTreeMap<PathBuf, Written>) -> io::Result<()> {
+        let threads = ThreadPoolBuilder::new().num_threads(THREADS).stack_size(STACK).build();
+        let copy_all = || places.iter_mut().try_for_each(|(path, place)| self.copy_place(path, place));
+        threads.map_err(io::Error::other)?.install(copy_all)
+    }
+
+    fn copy_place(&self, path: &Path, place: &mut Written) -> io::Result<()> {
         let copied = if place.is_loose { self.loose_file(path) } else { self.whole_folder(path) };
-        (place.files, place.size) = (self.files, MemoryBytes(self.size));
+        (place.files, place.size) = (self.files.swap(0, Relaxed), MemoryBytes(self.size.swap(0, Relaxed)));
         self.unless_changed(copied).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", place.path)))
     }
 
-    fn whole_folder(&mut self, path: &Path) -> io::Result<()> {
+    fn whole_folder(&self, path: &Path) -> io::Result<()> {
         let (from, to) = (self.writable.folder(path)?, self.provide(path)?);
         self.children(&from, &to, path.iter().count())
     }
 
-    fn loose_file(&mut self, path: &Path) -> io::Result<()> {
+    fn loose_file(&self, path: &Path) -> io::Result<()> {
         let (parent, name) = path.parent().zip(path.file_name()).ok_or(ErrorKind::InvalidInput)?;
         let (from, to) = (self.writable.folder(parent)?, self.provide(parent)?);
         for name in with_journals(name) {
@@ -83,16 +98,15 @@ impl<'a> Mirror<'a> {
         self.copy.create_below(path, &|path| self.writable.folder(path).ok()?.metadata().ok())
     }
 
-    fn children(&mut self, from: &Folder, to: &Folder, depth: usize) -> io::Result<()> {
+    fn children(&self, from: &Folder, to: &Folder, depth: usize) -> io::Result<()> {
         if depth > MOST_DEPTH {
             return Err(io::Error::other(format!("it has folders that are nested more than {MOST_DEPTH} deep")));
         }
         let mut known = to.entries()?.collect::<io::Result<BTreeMap<OsString, Metadata>>>()?;
-        for entry in from.entries()? {
-            let (name, found) = entry?;
-            let copied = self.entry((from, to), &name, &found, known.remove(&name), depth);
-            self.unless_changed(copied)?;
-        }
+        let entries = from.entries()?.map(|entry| entry.map(|(name, found)| (known.remove(&name), name, found)));
+        entries.collect::<io::Result<Vec<_>>>()?.into_par_iter().try_for_each(|(known, name, found)| {
+            self.unless_changed(self.entry((from, to), &name, &found, known, depth))
+        })?;
         known.keys().try_for_each(|gone| remove(&to.entry(gone)))
     }
 
@@ -104,7 +118,7 @@ impl<'a> Mirror<'a> {
 
     /// Leaves out pipes, sockets, and the devices with which a layer marks deleted files.
     fn entry(
-        &mut self,
+        &self,
         (from, to): (&Folder, &Folder),
         name: &OsStr,
         found: &Metadata,
@@ -129,12 +143,15 @@ impl<'a> Mirror<'a> {
         if !found.is_file() {
             return Ok(());
         }
-        (self.files, self.size) = (self.files + 1, self.size.saturating_add(found.len()));
+        self.files.fetch_add(1, Relaxed);
+        self.size.update(Relaxed, Relaxed, |size| size.saturating_add(found.len()));
         let is_settled = changed_at(found) + CLOCK_MARGIN < self.since;
         if is_settled && known.as_ref().is_some_and(|known| is_alike(known, found)) {
             return Ok(());
         }
-        self.take_room(allocated(found).saturating_sub(known.as_ref().map_or(0, allocated)), to)?;
+        let growth = allocated(found).saturating_sub(known.as_ref().map_or(0, allocated));
+        let _alone = (growth >= CHECK_EVERY).then(|| self.large_file.lock());
+        self.take_room(growth, to)?;
         self.file(&from.file(name.as_ref())?, &to.open_to_write(name)?, found, known.is_some())
     }
 
@@ -152,12 +169,12 @@ impl<'a> Mirror<'a> {
         to.set_modified(found.modified()?)
     }
 
-    fn take_room(&mut self, bytes: u64, folder: &Folder) -> io::Result<()> {
-        (self.written, self.unchecked) = (self.written + bytes, self.unchecked + bytes);
-        if self.written <= ALWAYS_COPIED || self.unchecked < CHECK_EVERY {
+    fn take_room(&self, bytes: u64, folder: &Folder) -> io::Result<()> {
+        let before = self.written.fetch_add(bytes, Relaxed);
+        let is_check_due = before / CHECK_EVERY != (before + bytes) / CHECK_EVERY;
+        if before + bytes <= ALWAYS_COPIED || !is_check_due {
             return Ok(());
         }
-        self.unchecked = 0;
         disk::check_room(&folder.entry(""), bytes)
     }
 }

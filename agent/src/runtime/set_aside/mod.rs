@@ -181,7 +181,7 @@ fn pass_into(
     // Other users of the host cannot pass through these.
     DirBuilder::new().recursive(true).mode(0o700).create(folder.join(FILES))?;
     let (since, former) = last_pass.unwrap_or_default();
-    let mut mirror = Mirror::new(writable, Folder::open(folder.join(FILES))?, since, is_last);
+    let mirror = Mirror::new(writable, Folder::open(folder.join(FILES))?, since, is_last);
     for gone in former.iter().filter(|path| !path.ancestors().any(|above| places.contains_key(above))) {
         mirror.forget(gone)?;
     }
@@ -189,7 +189,7 @@ fn pass_into(
         // From now on, a write through a memory map changes the file's time again.
         writable.sync()?;
     }
-    places.iter_mut().try_for_each(|(path, place)| mirror.copy_place(path, place))?;
+    mirror.copy_places(&mut places)?;
     mirror.sync()?;
     copy.last_pass = Some((began, places.keys().cloned().collect()));
     Ok(listed(places))
