@@ -301,7 +301,7 @@ fn files_outside_volumes_are_missing_from_the_backups_until_they_are_adopted() -
     shop.until_found("no_volume:/app/photos")?;
     let target = tempfile::tempdir()?;
     let refusal = shop.0.run(&["backup", "set", &target.path().to_string_lossy()])?.failed(1)?;
-    ensure!(refusal.contains("no snapshot has what it has written to /app/photos"), "{refusal}");
+    ensure!(refusal.contains("its files in /app/photos are in no volume"), "{refusal}");
     let problem = || -> Result<Option<Value>> {
         let status: Value = serde_json::from_str(&shop.0.run(&["status", "-o", "json"])?.stdout)?;
         let mut problems = status["problem_details"].as_array().context("no problems")?.iter();

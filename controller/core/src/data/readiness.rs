@@ -152,16 +152,14 @@ fn outside_volumes(state: &State, app: &App, written: &WrittenPaths) -> Option<R
     if paths.is_empty() {
         return None;
     }
-    let why = format!("no snapshot has what it has written to {}", list_paths(paths));
+    let why = format!("its files in {} are in no volume, and so in no snapshot", list_paths(paths));
     if state.adoption_of(name).is_some() {
-        return Some(
-            Verdict::new(Pending, format!("{why}; that is moving into a volume")).about(Kind::Files, Some(name)),
-        );
+        return Some(Verdict::new(Pending, format!("{why}; they are moving into one")).about(Kind::Files, Some(name)));
     }
     let first = if state.feature_level() < level::ADOPTION { "after `pontoon upgrade --finalize`, " } else { "" };
     let next_step = format!(
-        "{first}`pontoon volume adopt --app {name}` keeps that in a volume; or dismiss the finding {}PATH if it does \
-         not matter",
+        "{first}`pontoon volume adopt --app {name}` keeps them; or dismiss the finding {}PATH if they do not \
+         matter",
         adoption::FINDING
     );
     Some(Verdict::new(Missing, why).next_step(next_step).about(Kind::Files, Some(name)))
