@@ -341,6 +341,20 @@ fn an_outage_counts_on_the_newest_good_snapshot_that_it_leaves() {
 }
 
 #[test]
+fn failed_snapshots_are_repeated_ever_later_until_their_host_returns() {
+    let mut world = world();
+    world.tick(Duration::from_secs(3600));
+    for _ in 0..3 {
+        start(&mut world, VolumeAction::Snapshot).unwrap();
+        step(&mut world, TaskStep::Fail("a is lost".into())).unwrap();
+    }
+    assert_eq!((due(&world, 19), due(&world, 21)), (None, Some(VolumeAction::Snapshot)));
+    world.tick(Duration::from_secs(1));
+    world.host("a", "east", MemoryBytes::mib(4096));
+    assert_eq!((due(&world, 4), due(&world, 6)), (None, Some(VolumeAction::Snapshot)));
+}
+
+#[test]
 fn apps_take_turns_with_their_snapshots() {
     let mut world = world();
     service(&mut world, "other", "b");

@@ -93,8 +93,9 @@ pub(crate) async fn scale(
     }
     let state = api.cluster.feed.snapshot();
     let total = body.count.into_iter().chain(body.sites.iter().flat_map(|sites| sites.values().copied()));
+    let may_adopt = total.map(u64::from).sum::<u64>() > 1 && state.adopts_automatically(&app);
     // The core finds this out only in the adoption, and then has to take the scale back.
-    if let Some(row) = state.app(&app).filter(|_| total.map(u64::from).sum::<u64>() > 1 && !key.is_answered(&state)) {
+    if let Some(row) = state.app(&app).filter(|_| may_adopt && !key.is_answered(&state)) {
         let reports = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
         let own = super::unkept::written(&state, &reports).filter(|(servo, _)| servo.app == app);
         state.check_may_share(row, own.map(|(_, place)| place))?;

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -516,16 +515,5 @@ impl Copies {
         let kind = std::mem::discriminant(action);
         let alike = self.ended.iter().rev().filter(move |task| std::mem::discriminant(&task.action) == kind);
         alike.take_while(|task| task.error.is_some())
-    }
-
-    /// Whether the cluster may start `action` by itself. After a failure it backs off, from 5 minutes to more than 5 hours, because each
-    /// attempt interrupts the app.
-    pub fn may_retry(&self, action: &VolumeAction, now: Timestamp) -> bool {
-        self.task.is_none() && !self.backs_off(action, now)
-    }
-
-    pub fn backs_off(&self, action: &VolumeAction, now: Timestamp) -> bool {
-        let backoff = Duration::from_secs(150 << self.failures(action).count().min(7));
-        self.failures(action).next().is_some_and(|last| now.since(last.at) < backoff)
     }
 }

@@ -181,14 +181,14 @@ fn obstacle(state: &State, app: &App, now: Timestamp) -> Option<String> {
     let is_own = matches!(&failed.action, VolumeAction::Adopt(adoption) if adoption.app == app.name);
     let is_recent = match app.deployment.and_then(|id| state.deployment(id)) {
         Some(deployment) => failed.at >= deployment.started_at,
-        None => copies.backs_off(&action, now),
+        None => super::volumes::backs_off(state, owner, &action, now),
     };
     failed.error.as_ref().filter(|_| is_own && is_recent).map(ToString::to_string)
 }
 
 impl State {
     /// See [`is_automatic`].
-    pub(crate) fn adopts_automatically(&self, name: &AppName) -> bool {
+    pub fn adopts_automatically(&self, name: &AppName) -> bool {
         self.app(name).is_some_and(|app| is_automatic(self, app))
     }
 

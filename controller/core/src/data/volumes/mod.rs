@@ -38,6 +38,7 @@ const DUMP_RETRY: Duration = Duration::from_secs(2 * 60);
 const MOST_DUMP_RETRIES: u32 = 2;
 /// After an automatic failover has failed.
 const FAILOVER_RETRY: Duration = Duration::from_secs(30);
+const FIRST_BACKOFF: Duration = Duration::from_mins(5);
 /// The planner places the servos of an app within this time after a move.
 const PLACED_WITHIN: Duration = Duration::from_secs(3);
 
@@ -136,9 +137,20 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
             && state.backups().is_some()
             && state.volume_task(app).is_none()
             && failure_with_target(state, app).is_none();
-        let may_start = is_first_try || copies.is_none_or(|copies| copies.may_retry(action, now));
+        let may_start = is_first_try || (state.volume_task(app).is_none() && !backs_off(state, app, action, now));
         may_start && state.checked_action(app, action).is_ok()
     })
+}
+
+/// Whether the cluster waits before it repeats a failed task, since each attempt interrupts the app. The wait grows
+/// from 5 minutes to more than 5 hours. It is the shortest if the host, a likely cause, has returned since.
+pub(crate) fn backs_off(state: &State, app: &AppName, action: &VolumeAction, now: Timestamp) -> bool {
+    let Some(copies) = state.copies_of(app) else { return false };
+    let Some(last) = copies.failures(action).next() else { return false };
+    let host = state.volumes_of(app).and_then(|row| state.host(&row.host));
+    let has_returned = host.is_some_and(|host| host.registered_at > last.at);
+    let doublings = if has_returned { 0 } else { copies.failures(action).skip(1).count().min(6) };
+    now.since(last.at) < FIRST_BACKOFF * (1 << doublings)
 }
 
 /// When the backup target should get what it lacks. Data that is older than the target goes there at once.
