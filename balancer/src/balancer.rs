@@ -210,11 +210,13 @@ impl Balancer {
         tasks.spawn_boxed(run_until_stopped(looking, signals.running.clone()));
         tasks.spawn_boxed(run_until_stopped(renewing.keep(known, signals.alone.clone()), signals.running.clone()));
         let listen = config.listen_advertised.unwrap_or(address);
+        let is_behind_router = listen.port() == 80 && address.port() != 80;
         let own_address = OwnAddress::new(listen.ip(), &config.data_dir).advertising(config.advertise);
         let session = Session {
             name: config.name,
             site: config.site,
             listen,
+            https_port: tls_address.map(|tls| if is_behind_router { 443 } else { tls.port() }),
             own_address,
             reach,
             controllers,

@@ -46,6 +46,7 @@ pub(crate) struct Session {
     pub(crate) site: SiteName,
     /// Address at which users reach this balancer, unless the machine has moved since.
     pub(crate) listen: SocketAddr,
+    pub(crate) https_port: Option<u16>,
     pub(crate) own_address: OwnAddress,
     /// How other balancers reach this one; none if they cannot.
     pub(crate) reach: Option<Reach>,
@@ -192,6 +193,7 @@ impl Session {
             have: self.table.complete_version(),
             version: Some(pontoon_model::version::with_commit()),
             reach,
+            https_port: self.https_port,
         };
         let (mut request, opening) = session::request(messages);
         legacy::balancer_hello_to_headers(&hello, request.metadata_mut());

@@ -159,6 +159,11 @@ impl Pebble {
         until("the proxy of the ACME directory", PATIENCE, || self.get(&format!("{proxy}/dir")).map(drop))
     }
 
+    /// With [`Pebble::add_faults`]: whether an order has named the certificate that was to be renewed early.
+    pub fn has_replaced(&self) -> Result<bool> {
+        Ok(self.get(&format!("{}/replaced", self.address))? == "true")
+    }
+
     pub fn directory(&self) -> String {
         format!("https://{}/dir", self.address)
     }

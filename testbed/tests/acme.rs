@@ -199,6 +199,33 @@ fn a_rate_limit_holds_back_one_name_and_a_slow_order_is_continued(cluster: &Clus
 }
 
 #[test]
+fn a_name_redirects_once_it_has_a_certificate_which_is_renewed_when_the_authority_says_so() -> Result<()> {
+    if !acme_or_skip("a_name_redirects_once_it_has_a_certificate_which_is_renewed_when_the_authority_says_so") {
+        return Ok(());
+    }
+    let (cluster, folder) = (serving()?, tempfile::tempdir()?);
+    let asked = cluster.run(&["domain", "create", DOMAIN, "--app", APP])?;
+    ensure!(asked.stderr.contains("has no HTTPS") && asked.stderr.contains("--agree-tos"), "{asked:?}");
+    cluster.until_serves(DOMAIN, "")?;
+    // Without the authority's word, it would be renewed after the test's patience.
+    let mut pebble = Pebble::start(folder.path(), Options { life: PATIENCE * 2, ..options(&cluster) })?;
+    pebble.add_faults()?;
+    let (directory, ca) = (pebble.directory(), pebble.ca_file.to_str().context("UTF-8")?);
+    cluster.run(&["acme", "set", "--directory", &directory, "--ca-file", ca, "--agree-tos"])?.ok()?;
+    until_shown_by_each(&cluster, DOMAIN, &pebble)?;
+    let default = format!("{APP}.localhost");
+    ensure!((cluster.get(0, DOMAIN, "/")?.0, cluster.get(0, &default, "/")?.0) == (308, 307));
+    let restarted = cluster.run(&["restart", "--app", APP])?.ok()?;
+    ensure!(restarted.contains(&format!("is live: https://{DOMAIN}:")), "{restarted}");
+    until("the early renewal", PATIENCE, || {
+        ensure!(pebble.has_replaced()?, "{}", shown(&cluster, DOMAIN)?);
+        Ok(())
+    })?;
+    cluster.run(&["http", "set", APP, "allow_http=on"])?.ok()?;
+    cluster.until_serves(DOMAIN, "").map(drop)
+}
+
+#[test]
 fn the_next_leader_orders_what_the_one_before_it_had_begun() -> Result<()> {
     if !acme_or_skip("the_next_leader_orders_what_the_one_before_it_had_begun") {
         return Ok(());

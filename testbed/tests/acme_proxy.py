@@ -3,6 +3,9 @@
 limited.*  is refused with a rate limit of its domain
 slow.*     is answered "not yet, ask tomorrow" once while it is validated, and once while its certificate is issued
 
+It also has ARI, which this pebble lacks: it wants the first certificate that it is asked about renewed at once.
+GET /replaced says whether an order has named that one.
+
 usage: acme_proxy.py PORT PEBBLE_ADDRESS CERTIFICATE KEY CA
 """
 
@@ -24,6 +27,16 @@ TRUSTING.load_verify_locations(CA)
 TOMORROW = {"retry-after": "86400"}
 # The statuses that a slow order has yet to be shown with, in place of its real ones.
 DELAYS = {"ready": "pending", "valid": "processing"}
+REVOKED: list[str] = []
+REPLACED: list[str] = []
+
+
+def renewal_info(certificate: str) -> bytes:
+    if not REVOKED:
+        REVOKED.append(certificate)
+    year = 2000 if certificate in REVOKED else 2100
+    window = {"start": f"{year}-01-01T00:00:00Z", "end": f"{year}-01-02T00:00:00Z"}
+    return json.dumps({"suggestedWindow": window}).encode()
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -39,8 +52,13 @@ class Handler(BaseHTTPRequestHandler):
 
     def forward(self) -> None:
         body = self.rfile.read(int(self.headers.get("content-length", 0)))
-        if self.path == "/order-plz" and b'"limited.' in base64.urlsafe_b64decode(json.loads(body)["payload"] + "=="):
+        wanted = base64.urlsafe_b64decode(json.loads(body)["payload"] + "==") if self.path == "/order-plz" else b"{}"
+        if b'"limited.' in wanted:
             return self.answer(429, TOMORROW, json.dumps(LIMITED).encode())
+        if self.path.startswith("/ari/"):
+            return self.answer(200, TOMORROW, renewal_info(self.path.removeprefix("/ari/")))
+        if self.path == "/replaced":
+            return self.answer(200, {}, json.dumps(bool(REVOKED) and REPLACED == REVOKED).encode())
         # Pebble builds its URLs from the header Host, so they all lead here.
         pebble = HTTPSConnection(PEBBLE, timeout=60, context=TRUSTING)
         pebble.request(self.command, self.path, body, dict(self.headers))
@@ -50,6 +68,11 @@ class Handler(BaseHTTPRequestHandler):
         if self.path.startswith("/my-order/") and b'"slow.' in text and (order := json.loads(text))["status"] in DELAYS:
             text = json.dumps({**order, "status": DELAYS.pop(order["status"])}).encode()
             headers |= TOMORROW
+        if self.path == "/dir":
+            text = json.dumps({**json.loads(text), "renewalInfo": f"https://{self.headers['host']}/ari"}).encode()
+        if replaces := json.loads(wanted).get("replaces"):
+            REPLACED.append(replaces)
+            text = json.dumps({**json.loads(text), "replaces": replaces}).encode()
         return self.answer(answer.status, headers, text)
 
     do_GET = do_HEAD = do_POST = forward

@@ -20,8 +20,9 @@ pub(crate) enum CertificateError {
 
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
-    /// The certificate for each name; read by TLS handshakes.
-    shown: papaya::HashMap<Box<str>, Arc<CertifiedKey>>,
+    /// The certificate for each name, with its expiry; read by TLS handshakes and plain requests. A wildcard is here
+    /// without its `*`, so that a lookup allocates nothing.
+    shown: papaya::HashMap<Box<str>, (Timestamp, Arc<CertifiedKey>)>,
     all: Mutex<AllCertificates>,
 }
 
@@ -68,18 +69,26 @@ impl Certificates {
 
     /// Updates the certificate in use for a name.
     fn show(&self, all: &AllCertificates, name: &str) {
-        let shown = self.shown.pin();
+        let (shown, short) = (self.shown.pin(), name.trim_start_matches('*'));
         match all.by_name.get(name).and_then(BTreeMap::last_key_value) {
-            Some((_, key)) => drop(shown.insert(name.into(), key.clone())),
-            None => drop(shown.remove(name)),
+            Some(((ends, _), key)) => drop(shown.insert(short.into(), (*ends, key.clone()))),
+            None => drop(shown.remove(short)),
         }
     }
 
     /// The certificate for a host name: its own, or a wildcard that covers it.
     pub(super) fn find(&self, name: &str) -> Option<Arc<CertifiedKey>> {
+        self.look(name, |(_, key)| key.clone())
+    }
+
+    /// Whether that exists, and has not expired.
+    pub(super) fn is_valid(&self, name: &str) -> bool {
+        self.look(name, |(ends, _)| ends.0 > pontoon_kit::clock::unix_millis()) == Some(true)
+    }
+
+    fn look<T>(&self, name: &str, read: impl FnOnce(&(Timestamp, Arc<CertifiedKey>)) -> T) -> Option<T> {
         let shown = self.shown.pin();
-        let wild = || shown.get(format!("*{}", &name[name.find('.')?..]).as_str());
-        shown.get(name).or_else(wild).cloned()
+        shown.get(name).or_else(|| shown.get(&name[name.find('.')?..])).map(read)
     }
 }
 

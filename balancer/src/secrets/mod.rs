@@ -87,7 +87,7 @@ impl Secrets {
     }
 
     pub(crate) fn has_certificate(&self, host: &str) -> bool {
-        self.resolver.certificates.find(host).is_some()
+        self.resolver.certificates.is_valid(host)
     }
 
     pub(crate) fn put_certificate(&self, certificate: &Certificate) {

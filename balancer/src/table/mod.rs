@@ -90,6 +90,8 @@ pub struct Table {
     pub(crate) sign_in: sign_in::SignIn,
     peers: Arc<Peers>,
     zone: watch::Sender<Option<Arc<Zone>>>,
+    /// As in [`EdgeEntry::Https`].
+    main_hosts: arc_swap::ArcSwapOption<BTreeMap<String, String>>,
     /// Locked for a whole change, or to see a consistent table; always before `updater`. Contains the table that is
     /// being received, if any.
     incoming: Mutex<Option<IncomingTable>>,
@@ -120,6 +122,7 @@ impl Table {
             sign_in: Default::default(),
             peers: Arc::new(Peers::new(site)),
             zone: watch::Sender::new(None),
+            main_hosts: Default::default(),
             incoming: Mutex::default(),
             listing: Mutex::default(),
             edge: Mutex::default(),
@@ -160,6 +163,14 @@ impl Table {
 
     pub(crate) fn secrets(&self) -> &Arc<Secrets> {
         &self.secrets
+    }
+
+    /// The name with a certificate at which a plain request for `host` belongs: itself, or its app's domain.
+    pub(crate) fn secure_name(&self, host: &str) -> Option<String> {
+        let main_hosts = self.main_hosts.load();
+        let main = std::iter::once_with(|| main_hosts.as_ref()?.get(host).map(String::as_str)).flatten();
+        let mut names = main_hosts.is_some().then_some(host).into_iter().chain(main);
+        names.find(|name| self.secrets.has_certificate(name)).map(str::to_owned)
     }
 
     /// Sleeping apps that have requests.
@@ -219,6 +230,7 @@ impl Table {
                 EdgeEntry::Challenge(challenge) => self.secrets.put_challenge(challenge),
                 EdgeEntry::Peer(row) => self.peers.put(row),
                 EdgeEntry::Zone(zone) => drop(self.zone.send_replace(Some(zone.clone().into()))),
+                EdgeEntry::Https { main_hosts } => self.main_hosts.store(Some(main_hosts.clone().into())),
                 // Listeners watch the edge version and read the ports themselves.
                 EdgeEntry::Port { .. } => {}
                 EdgeEntry::Split { app, route, beside, share } => {
@@ -236,6 +248,7 @@ impl Table {
                 EdgeKey::Challenge(host) => self.secrets.remove_challenge(host),
                 EdgeKey::Peer(name) => self.peers.take(name),
                 EdgeKey::Zone => drop(self.zone.send_replace(None)),
+                EdgeKey::Https => self.main_hosts.store(None),
                 EdgeKey::Port(_) => {}
                 EdgeKey::Split(app) => self.splits.take(app),
             },

@@ -138,3 +138,54 @@ async fn plain_http_on_the_tls_port_closes_the_connection() {
     assert!(!answer.starts_with(b"HTTP"), "{answer:?}");
     assert_eq!(servo.seen.connections(), 0);
 }
+
+/// The status and the target of a plain request, without the balancer's port.
+async fn plain(fixture: &Fixture, host: &str, header: &str) -> String {
+    let request = format!("GET /in?to=1 HTTP/1.1\r\nHost: {host}\r\n{header}\r\n");
+    let answer = super::support::http::ask(fixture.address(), &request).await;
+    format!("{} {}", answer.status(), answer.header("location").unwrap_or("-"))
+}
+
+fn redirects() -> EdgeEntry {
+    EdgeEntry::Https { main_hosts: [("b.example".to_owned(), "a.example".to_owned())].into() }
+}
+
+#[tokio::test]
+async fn plain_requests_go_to_the_name_with_a_valid_certificate_unless_the_app_allows_them() {
+    let (fixture, _servo) = with(&[], Traffic::default()).await;
+    let [valid, expired] = [u64::MAX, 10].map(|ends| EdgeEntry::Certificate(certificate(&["a.example"], ends)));
+    let redirected = ["308 https://a.example/in?to=1", "307 https://a.example/in?to=1"];
+    let cases = [
+        (Traffic::default(), vec![valid.clone(), redirects()], redirected),
+        (Traffic { https_only: true, ..Traffic::default() }, vec![valid.clone(), redirects()], redirected),
+        (Traffic { allow_http: true, ..Traffic::default() }, vec![valid.clone(), redirects()], ["200 -"; 2]),
+        (Traffic::default(), vec![expired, redirects()], ["200 -"; 2]),
+        (Traffic::default(), vec![valid], ["200 -"; 2]),
+    ];
+    for (version, (traffic, entries, expected)) in (2..).zip(cases) {
+        fixture.treat(version, traffic, entries);
+        let answers = [plain(&fixture, "a.example", "").await, plain(&fixture, "b.example", "").await];
+        assert_eq!(answers, expected, "version {version}");
+    }
+}
+
+#[tokio::test]
+async fn no_proxy_that_may_have_ended_tls_is_sent_in_a_circle() {
+    let servo = Servo::answering("fine").await;
+    for trusted in ["10.0.0.0/8", "127.0.0.0/8"] {
+        let proxies = pontoon_balancer::TrustedProxies(vec![trusted.parse().unwrap()]);
+        let fixture = super::fronts::start(|config| config.trusted_proxies = proxies, &servo).await;
+        let valid = EdgeEntry::Certificate(certificate(&["*.example"], u64::MAX));
+        fixture.treat(1, Traffic::default(), vec![valid, redirects()]);
+        for (header, is_redirected) in [
+            ("X-Forwarded-Proto: https\r\n", false),
+            ("Forwarded: for=203.0.113.9;proto=https\r\n", false),
+            ("X-Forwarded-For: 203.0.113.9\r\n", false),
+            ("X-Forwarded-For: 203.0.113.9\r\nX-Forwarded-Proto: http\r\n", true),
+            ("", trusted == "10.0.0.0/8"),
+        ] {
+            let answer = plain(&fixture, "a.example", header).await;
+            assert_eq!(answer.starts_with("308"), is_redirected, "{trusted}, {header}: {answer}");
+        }
+    }
+}

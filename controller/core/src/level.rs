@@ -220,6 +220,9 @@ pub const FINDINGS: u32 = 7;
 /// From this level on, what an app writes outside its volumes becomes a volume (decision 0072).
 pub const ADOPTION: u32 = 8;
 
+/// Names with a certificate redirect to HTTPS, releases are compared with the live one, and previews are private.
+pub const SAFE_DEFAULTS: u32 = 8;
+
 /// From this level on builds and one-offs can use memory that servos have reserved but leave idle (decision 0068).
 pub const IDLE_MEMORY: u32 = 7;
 

@@ -8,7 +8,7 @@ use pontoon_core::traffic::certificates::{self, Ordering, UPLOADED_ENDS_SOON, re
 use pontoon_core::{RejectedKind, view};
 use pontoon_model::*;
 
-use crate::common::{World, refused};
+use crate::common::{World, edge_table, refused};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -45,7 +45,7 @@ fn put(n: u8, names: &[&str], begins: Timestamp, life: Duration, origin: Certifi
 
 fn order(host: &str, next_try: Timestamp) -> NoteOrder {
     let trouble = Some(Trouble { failures: 1, error: "why".into(), at: Timestamp(1) });
-    let row = OrderRow { host: host.into(), trouble, begun_at: Timestamp(1), next_try };
+    let row = OrderRow { host: host.into(), trouble, begun_at: Timestamp(1), next_try, suggested: None };
     NoteOrder { host: host.into(), order: Some(row) }
 }
 
@@ -111,7 +111,7 @@ fn ordered_certificates_are_renewed_after_two_thirds_of_their_life_and_replaced(
     world.apply(order("a.example", begun)).unwrap();
     world.apply(first.clone()).unwrap();
     assert!(world.state.acme().order("a.example").is_none() && world.state.edge().challenge("a.example").is_none());
-    assert_eq!(renewed_at(&first.certificate), begun.plus(60 * DAY));
+    assert_eq!(renewed_at(&first.certificate, None), begun.plus(60 * DAY));
     assert_eq!(ordering(&world, "a.example"), Ordering::At(begun.plus(60 * DAY)));
     assert_eq!(certificates::due(&world.state, world.now, false).next, Some(begun.plus(60 * DAY)));
     world.now = begun.plus(60 * DAY);
@@ -151,7 +151,7 @@ fn certificates_and_orders_of_a_host_name_are_removed_with_its_last_domain() {
     world.apply(remove).unwrap();
     assert_eq!(world.state.edge().certificates().count(), 1, "blog is reached there");
     world.apply(DestroyApp { name: "blog".parse().unwrap() }).unwrap();
-    assert!(world.state.acme().orders().next().is_none() && view::edge_table(&world.state).entries.is_empty());
+    assert!(world.state.acme().orders().next().is_none() && edge_table(&world.state).entries.is_empty());
     refused(world.apply(ordered), RejectedKind::Conflict, "no app has the domain a.example");
 }
 
@@ -165,7 +165,7 @@ fn balancers_get_one_challenge_per_host_name() {
     world.apply(challenge("a.example", "one")).unwrap();
     assert_eq!(world.state.edge().version(), version, "nothing has changed");
     world.apply(challenge("a.example", "two")).unwrap();
-    let table = view::edge_table(&world.state);
+    let table = edge_table(&world.state);
     let told = table.entries.iter().find(|entry| entry.key() == EdgeKey::Challenge("a.example".into())).unwrap();
     assert!(matches!(&**told, EdgeEntry::Challenge(told) if told.token == "two"), "{told:?}");
     refused(
@@ -179,7 +179,7 @@ fn balancers_get_one_challenge_per_host_name() {
     let none = SetChallenge { host: "a.example".into(), challenge: None };
     world.apply(none.clone()).unwrap();
     world.apply(none).unwrap();
-    assert_eq!(view::edge_table(&world.state).entries.len(), 1);
+    assert_eq!(edge_table(&world.state).entries.len(), 1);
 }
 
 #[test]
@@ -249,4 +249,84 @@ fn names_below_a_delegated_base_domain_share_the_wildcard() {
     assert!(world.state.edge().certificate(&Digest([2; 32])).is_none());
     assert_eq!(world.state.edge().zone().map(|zone| (&*zone.name, zone.delegation.len())), Some(("other.example", 0)));
     refused(world.apply(NoteZone { zone }), RejectedKind::Conflict, "no longer answer");
+}
+
+#[test]
+fn a_certificate_is_renewed_when_its_authority_suggests_it_but_neither_at_once_nor_too_late() {
+    let mut world = World::with_apps();
+    domain(&mut world, "shop", "a.example");
+    world.apply(set(settings())).unwrap();
+    let begun = world.now;
+    world.apply(put(1, &["a.example"], begun, 90 * DAY, CertificateOrigin::Ordered)).unwrap();
+    for (suggested, expected) in [(Duration::ZERO, DAY / 12), (89 * DAY, 72 * DAY), (5 * DAY, 5 * DAY)] {
+        world.apply(SuggestRenewal { certificate: Digest([1; 32]), at: begun.plus(suggested) }).unwrap();
+        assert_eq!(ordering(&world, "a.example"), Ordering::At(begun.plus(expected)));
+    }
+    world.apply(order("a.example", begun.plus(6 * DAY))).unwrap();
+    assert_eq!(ordering(&world, "a.example"), Ordering::At(begun.plus(6 * DAY)), "a failure keeps it due");
+
+    world.apply(put(2, &["a.example"], begun, 90 * DAY, CertificateOrigin::Ordered)).unwrap();
+    world.apply(SuggestRenewal { certificate: Digest([1; 32]), at: begun }).unwrap();
+    assert_eq!(ordering(&world, "a.example"), Ordering::At(begun.plus(60 * DAY)), "that was for its predecessor");
+}
+
+#[test]
+fn a_first_order_is_missing_once_it_has_failed_twice() {
+    let mut world = World::with_apps();
+    domain(&mut world, "shop", "a.example");
+    world.apply(set(AcmeSettings { email: String::new(), ..settings() })).unwrap();
+    let missing = |world: &World| certificates::missing(&world.state, world.now, false);
+    let mut failed = order("a.example", world.now);
+    world.apply(failed.clone()).unwrap();
+    assert_eq!(missing(&world), []);
+    failed.order.iter_mut().flat_map(|order| &mut order.trouble).for_each(|trouble| trouble.failures = 2);
+    world.apply(failed).unwrap();
+    assert_eq!(missing(&world), [("a.example".to_owned(), "why".to_owned())]);
+    world.apply(put(1, &["*.example"], world.now, 90 * DAY, CertificateOrigin::Uploaded)).unwrap();
+    assert_eq!(missing(&world), []);
+}
+
+fn main_hosts(world: &World) -> Option<Vec<String>> {
+    view::edge_table(&world.state).entries.iter().find_map(|entry| match &**entry {
+        EdgeEntry::Https { main_hosts } => Some(main_hosts.iter().map(|(from, to)| format!("{from} {to}")).collect()),
+        _ => None,
+    })
+}
+
+#[test]
+fn the_default_name_leads_to_the_oldest_whole_domain_with_a_certificate() {
+    let mut world = World::with_apps();
+    for name in ["none.example", "part.example/shop", "z.example", "www.z.example"] {
+        domain(&mut world, "shop", name);
+        world.tick(DAY);
+    }
+    assert_eq!(main_hosts(&world).unwrap(), [""; 0]);
+    let names = ["part.example", "z.example", "www.z.example"];
+    world.apply(put(1, &names, world.now, 90 * DAY, CertificateOrigin::Uploaded)).unwrap();
+    assert_eq!(main_hosts(&world).unwrap(), ["shop.localhost z.example"]);
+    let access = Access { www: Some(Www::Add), ..Access::default() };
+    world.apply(SetAccess { app: "shop".parse().unwrap(), access, after: None }).unwrap();
+    assert_eq!(main_hosts(&world).unwrap(), ["shop.localhost www.z.example"]);
+}
+
+#[test]
+fn redirects_begin_when_an_upgrade_is_finalized() {
+    let mut world = World::new();
+    (2..=7).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+    let before = world.state.edge().version();
+    assert_eq!(main_hosts(&world), None);
+    refused(world.apply(set(AcmeSettings { email: String::new(), ..settings() })), RejectedKind::Invalid, "e-mail");
+    world.apply(RaiseFeatureLevel { to: 8 }).unwrap();
+    assert!(main_hosts(&world).is_some() && world.state.edge().version() > before);
+}
+
+#[test]
+fn the_last_certificate_of_the_dashboard_is_not_removed() {
+    let mut world = World::with_apps();
+    world.apply(put(1, &["*.example"], world.now, 90 * DAY, CertificateOrigin::Uploaded)).unwrap();
+    world.apply(ChangeSignIn { change: SignInChange::Address(Some("pontoon.example".parse().unwrap())) }).unwrap();
+    let remove = RemoveCertificate { fingerprint: Digest([1; 32]) };
+    refused(world.apply(remove.clone()), RejectedKind::Conflict, "locked out");
+    world.apply(put(2, &["pontoon.example"], world.now, DAY, CertificateOrigin::Uploaded)).unwrap();
+    world.apply(remove).unwrap();
 }

@@ -2,10 +2,10 @@
 
 use pontoon_core::command::*;
 use pontoon_core::traffic::edge::*;
-use pontoon_core::{RejectedKind, Reply, view};
+use pontoon_core::{RejectedKind, Reply};
 use pontoon_model::*;
 
-use crate::common::{World, refused};
+use crate::common::{World, edge_table, refused};
 
 fn add(app: &str, domain: &str) -> AddDomain {
     AddDomain::new(app.parse().unwrap(), domain.parse().unwrap())
@@ -79,7 +79,7 @@ fn traffic_settings_are_validated_and_concurrent_changes_are_refused() {
     world.apply(set(7, None)).unwrap();
     world.apply(set(Traffic::default().hold_ms, None)).unwrap();
     assert_eq!(world.state.edge().traffic_of(&app), (Traffic::default(), 0));
-    assert!(view::edge_table(&world.state).entries.is_empty(), "the defaults need no entry");
+    assert!(edge_table(&world.state).entries.is_empty(), "the defaults need no entry");
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn entries_of_an_app_are_removed_with_it_and_others_stay() {
     world.apply(certificate(1)).unwrap();
     world.apply(RotateEdgeKeys { follows: None, key: Secret("k".into()) }).unwrap();
     let keys = |world: &World| {
-        let table = view::edge_table(&world.state);
+        let table = edge_table(&world.state);
         assert_eq!(table.version, world.state.edge().version());
         table.entries.iter().map(|entry| entry.key()).collect::<Vec<_>>()
     };
@@ -106,7 +106,7 @@ fn entries_of_an_app_are_removed_with_it_and_others_stay() {
     let before = world.state.edge().version();
     world.apply(ChangeSettings { base_domain: "c.example".into() }).unwrap();
     assert!(world.state.edge().version() > before, "domains lead elsewhere");
-    let entry = view::edge_table(&world.state).entries[0].clone();
+    let entry = edge_table(&world.state).entries[0].clone();
     assert!(matches!(&*entry, EdgeEntry::Domain { route, .. } if route == "blog.c.example"), "{entry:?}");
 
     assert_eq!(world.apply(certificate(1)), Ok(Reply::Done));
@@ -157,7 +157,7 @@ fn a_peer_is_in_the_edge_table_until_it_is_removed_or_unregisters() {
             EdgeEntry::Peer(row) => format!("{} {} {}", row.name, row.site, row.reach),
             other => panic!("{other:?}"),
         };
-        let table = view::edge_table(&world.state);
+        let table = edge_table(&world.state);
         assert_eq!(table.version, world.state.edge().version());
         table.entries.iter().map(|entry| of(entry)).collect::<Vec<_>>()
     };

@@ -100,7 +100,13 @@ fn trouble() -> Trouble {
 }
 
 fn order() -> OrderRow {
-    OrderRow { host: "a.example.org".into(), trouble: Some(trouble()), begun_at: Timestamp(7), next_try: Timestamp(9) }
+    OrderRow {
+        host: "a.example.org".into(),
+        trouble: Some(trouble()),
+        begun_at: Timestamp(7),
+        next_try: Timestamp(9),
+        suggested: None,
+    }
 }
 
 fn challenge() -> Challenge {
@@ -504,6 +510,8 @@ pub(crate) fn commands() -> Vec<Command> {
             hosts: written(),
         }
         .into(),
+        NoteHttpsPort { balancer: name("lb"), port: Some(443) }.into(),
+        SuggestRenewal { certificate: Digest([7; 32]), at: Timestamp(9) }.into(),
         ProtectApp { app: name("db"), is_protected: true }.into(),
         DismissFinding { app: name("web"), id: "page_fails".into(), is_dismissed: true }.into(),
         Undelete::new(DeletionId(1)).into(),
@@ -1550,8 +1558,10 @@ fn golden_bytes_of_every_row() {
         registered_at: at,
         version: 2,
         listen: "127.0.0.1:8000".parse().unwrap(),
+        https_port: None,
     };
     row(&mut text, "Balancer", &balancer);
+    row(&mut text, "Balancer.https_port", &Balancer { https_port: Some(443), ..balancer });
     row(&mut text, "Founding", &Founding { cluster: "home".into(), certificate_life: 3600 });
     let authority = AuthorityRow {
         fingerprint: Digest([1; 32]),
@@ -1801,6 +1811,9 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "AcmeRow", &AcmeRow { settings, account, trouble: Some(trouble()), version: 7 });
     row(&mut text, "Challenge", &challenge());
     row(&mut text, "OrderRow", &order());
+    row(&mut text, "OrderRow.suggested", &OrderRow { suggested: Some(at), ..order() });
+    let traffic = Traffic { allow_http: true, ..Traffic::default() };
+    row(&mut text, "TrafficRow.allow_http", &TrafficRow { app: app.clone(), traffic, version: 2 });
     let port =
         PortRow { port: 1883, app: app.clone(), process: name("tcp-mqtt"), settings: port_settings(), added_at: at };
     row(&mut text, "PortRow", &port);

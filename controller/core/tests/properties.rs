@@ -288,7 +288,7 @@ fn acme(world: &mut World, what: u8, n: u8) {
         }
         2 => {
             let next_try = world.now.plus(Duration::from_secs(n.into()));
-            let order = OrderRow { host: host.clone(), trouble, begun_at: world.now, next_try };
+            let order = OrderRow { host: host.clone(), trouble, begun_at: world.now, next_try, suggested: None };
             NoteOrder { host, order: (n != 3).then_some(order) }.into()
         }
         3 => {

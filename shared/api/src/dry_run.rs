@@ -13,7 +13,7 @@ use crate::data::replication::SetReplicas;
 use crate::data::services::{ChangeLinks, CreateService};
 use crate::error::ErrorDetail;
 use crate::git_sync::ConnectGit;
-use crate::traffic::edge::{AddDomain, ChangeAccess, ChangeTraffic, MoveDomain};
+use crate::traffic::edge::{AddDomain, AwaitDomain, ChangeAccess, ChangeTraffic, MoveDomain};
 
 /// It has no `Debug`, since its changes have secrets.
 #[derive(Default, Serialize, Deserialize)]
@@ -57,7 +57,7 @@ pub enum AppChange {
     Traffic(ChangeTraffic),
     Access(ChangeAccess),
     AddDomain(AddDomain),
-    AwaitDomain(AddDomain),
+    AwaitDomain(AwaitDomain),
     MoveDomain(MoveDomain),
     RemoveDomain(String),
     Links(ChangeLinks),

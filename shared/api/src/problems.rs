@@ -131,6 +131,7 @@ pub enum ProblemKind {
     ClusterIsRehearsal,
     RecoveryKitNotSaved,
     CertificateExpiring,
+    CertificateMissing,
     DnsFailoverFailing,
     DelegationBroken,
     LogDrainFailing,

@@ -75,6 +75,9 @@ pub struct BalancerHello {
     /// How the balancers of other sites reach it. `None`: they connect to its site's servos directly.
     #[since(5)]
     pub reach: Option<Reach>,
+    /// As in [`pontoon_model::Balancer`].
+    #[since(8)]
+    pub https_port: Option<u16>,
 }
 
 /// Which route versions a balancer has applied.

@@ -376,7 +376,15 @@ fn replicated_services(text: &mut String) {
 
 pub(crate) fn balancer_hello() -> BalancerHello {
     let listen = "127.0.0.1:8000".parse().unwrap();
-    BalancerHello { name: name("lb"), site: name("east"), listen, have: RouteVersion(3), version: None, reach: None }
+    BalancerHello {
+        name: name("lb"),
+        site: name("east"),
+        listen,
+        have: RouteVersion(3),
+        version: None,
+        reach: None,
+        https_port: None,
+    }
 }
 
 pub(crate) fn typed_balancer_hello() -> BalancerHello {
@@ -467,6 +475,11 @@ fn balancers(text: &mut String) {
     let entries: Vec<_> = [keys, port, split].into_iter().map(Arc::new).collect();
     let table = EdgeTable { version: RouteVersion(4), entries: entries.clone() };
     message(text, "BalancerDirective::Edge", &BalancerDirective::Edge(table));
+    let https = EdgeEntry::Https { main_hosts: [("web.localhost".into(), "a.example".into())].into() };
+    let table = EdgeTable { version: RouteVersion(4), entries: vec![https.into()] };
+    message(text, "BalancerDirective::Edge with redirects", &BalancerDirective::Edge(table));
+    let hello = BalancerHello { https_port: Some(443), ..balancer_hello() };
+    message(text, "BalancerMessage::Hello with HTTPS", &BalancerMessage::Hello(hello));
     let (changed, removed) = (entries, vec![EdgeKey::Port(5432), EdgeKey::Split(name("web"))]);
     let delta = EdgeDelta { from: RouteVersion(4), to: RouteVersion(5), changed, removed };
     message(text, "BalancerDirective::EdgeDelta", &BalancerDirective::EdgeDelta(delta));

@@ -116,7 +116,8 @@ pub(crate) fn get(balancer: Ipv4Addr, app: &str, path: &str) -> Result<String> {
 fn open(balancer: Ipv4Addr, head: &str, status: &str) -> Result<BufReader<TcpStream>> {
     let mut stream = TcpStream::connect_timeout(&(balancer, 80).into(), TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.write_all(format!("{head}\r\n\r\n").as_bytes())?;
+    // Like a proxy that has ended TLS, since the name has a certificate. `visit_by_name` uses that.
+    stream.write_all(format!("{head}\r\nX-Forwarded-Proto: https\r\n\r\n").as_bytes())?;
     let mut stream = BufReader::new(stream);
     let lines = stream.by_ref().lines().take_while(|line| line.as_ref().map_or(true, |line| !line.is_empty()));
     let lines = lines.collect::<Result<Vec<_>, _>>()?;

@@ -60,7 +60,7 @@ fn for_the_lab(servers: &Servers, bucket: &Bucket) -> Result<String> {
         ("203.0.113.5", servers.address(A).to_string()),
         ("198.51.100.7", servers.address(B).to_string()),
         ("192.0.2.9", servers.address(C).to_string()),
-        ("--agree-tos", format!("--agree-tos {authority}")),
+        ("\npontoon domain create", format!("\npontoon acme set --agree-tos {authority}\npontoon domain create")),
     ];
     Ok(replacements.iter().fold(TUTORIAL.to_owned(), |text, (from, to)| text.replace(from, to)))
 }

@@ -1,6 +1,6 @@
 //! Trusted proxies in front of the balancer: a CDN, a cloud's load balancer, a router's nginx.
 //!
-//! Their headers about the client are passed to the app and used for `https_only` and `rate`. From anybody else these
+//! Their headers about the client are passed to the app and used for redirects and `rate`. From anybody else these
 //! headers are dropped ([`crate::proxy::request::headers::describe_client`]).
 
 use std::net::{IpAddr, SocketAddr};
@@ -28,8 +28,7 @@ impl TrustedProxies {
 
 /// The client behind the trusted proxy that sent these headers.
 pub(crate) fn client(headers: &HeaderMap, proxy: &Client, trusted: &TrustedProxies) -> Client {
-    let [for_header, proto_header, real_ip, ssl] =
-        ["x-forwarded-for", "x-forwarded-proto", "x-real-ip", "x-forwarded-ssl"].map(HeaderName::from_static);
+    let [for_header, real_ip] = ["x-forwarded-for", "x-real-ip"].map(HeaderName::from_static);
     let mut chain: Vec<_> = items(headers, &for_header).collect();
     if chain.is_empty() {
         chain = items(headers, &FORWARDED).filter_map(|element| parameter(element, "for")).collect();
@@ -45,14 +44,18 @@ pub(crate) fn client(headers: &HeaderMap, proxy: &Client, trusted: &TrustedProxi
             break;
         }
     }
+    Client::new(address, says_secure(headers).unwrap_or(proxy.secure)).behind_proxy()
+}
+
+/// Whether the client has used TLS, if the nearest proxy says so.
+pub(crate) fn says_secure(headers: &HeaderMap) -> Option<bool> {
+    let [proto_header, ssl] = ["x-forwarded-proto", "x-forwarded-ssl"].map(HeaderName::from_static);
     let scheme = items(headers, &proto_header).last();
     let scheme = scheme.or_else(|| items(headers, &FORWARDED).filter_map(|one| parameter(one, "proto")).last());
-    let secure = match (scheme, items(headers, &ssl).last()) {
-        (Some(scheme), _) => scheme.eq_ignore_ascii_case("https") || scheme.eq_ignore_ascii_case("wss"),
-        (None, Some(ssl)) => ssl.eq_ignore_ascii_case("on"),
-        (None, None) => proxy.secure,
-    };
-    Client::new(address, secure).behind_proxy()
+    match scheme {
+        Some(scheme) => Some(scheme.eq_ignore_ascii_case("https") || scheme.eq_ignore_ascii_case("wss")),
+        None => items(headers, &ssl).last().map(|ssl| ssl.eq_ignore_ascii_case("on")),
+    }
 }
 
 /// The items of a comma-separated header, which may span several lines.

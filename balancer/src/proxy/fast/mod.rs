@@ -40,6 +40,7 @@ use crate::proxy::client::{Client, PREFACE};
 use crate::proxy::request::attempts::Attempts;
 use crate::proxy::request::authority;
 use crate::proxy::request::context::{RequestContext, protocol};
+use crate::proxy::request::https;
 use crate::proxy::request::members::{self, Gate};
 use crate::proxy::request::pages::Page;
 use crate::proxy::request::pipeline::{self, Completion};
@@ -310,13 +311,12 @@ impl<S: Stream> Connection<'_, S> {
             }
         }
         let meta = RequestMeta {
-            path_and_query: target,
             head_bytes: head_len - head.method.name().len() - AROUND_TARGET,
             body_bytes: Some(head.body as u64),
-            // Refused requests are answered by the hyper path.
-            https_port: None,
         };
-        if rules::check(&meta, &settings, client, &host).is_err() {
+        // Refused requests are answered by the hyper path.
+        if https::may_redirect(worker, traffic, client, &host) || rules::check(&meta, &settings, client, &host).is_err()
+        {
             return Flow::HandOver;
         }
         let info = RequestInfo {

@@ -24,7 +24,7 @@ use crate::proxy::request::pipeline::{self, Completion, Delivered};
 use crate::proxy::request::response_body::{Lease, ResponseBody};
 use crate::proxy::request::rules::{self, RequestMeta};
 use crate::proxy::request::{access, challenge, headers, health, tunnel};
-use crate::proxy::worker::{ListenPorts, Worker};
+use crate::proxy::worker::Worker;
 use crate::table::sign_in::Member;
 
 /// Answers one request. `attempts`: what the fast path has already tried.
@@ -90,10 +90,8 @@ pub(crate) async fn answer(
     let settings = route.app.settings().clone();
     completion.serving.activity().set_write_timeout(settings.idle());
     let context = RequestContext { worker, client, settings: &settings, host: &host };
-    // A proxy in front has ports of its own.
-    let listen_ports =
-        ListenPorts { tls: worker.listen_ports.tls.filter(|_| !client.behind_proxy), ..worker.listen_ports };
-    let admitted = rules::check(&RequestMeta::of(&parts, &body, listen_ports), &settings, client, &host)
+    let admitted = super::https::check(worker, &settings.traffic, client, &host, &parts)
+        .and_then(|()| rules::check(&RequestMeta::of(&parts, &body), &settings, client, &host))
         .and_then(|()| access::check(worker, &mut parts, &route, client, &host));
     let member = parts.extensions.get().map(|member: &Member| (member.session, route.app.name.clone()));
     let accepted = settings.traffic.compress.then(|| Coding::accepted_by(&parts));

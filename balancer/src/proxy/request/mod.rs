@@ -11,6 +11,7 @@ pub(crate) mod exchange;
 pub(crate) mod forward;
 pub(crate) mod headers;
 pub(crate) mod health;
+pub(crate) mod https;
 pub(crate) mod members;
 pub(crate) mod pages;
 pub(crate) mod pipeline;

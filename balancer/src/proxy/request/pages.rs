@@ -49,6 +49,10 @@ pub(crate) enum Page {
     UseHttps {
         location: String,
     },
+    /// From an app's default name. Browsers must not remember that, since its domains change.
+    UseDomain {
+        location: String,
+    },
     /// The app redirects to another of its names.
     Moved {
         location: String,
@@ -111,6 +115,7 @@ impl Page {
             | Self::Maintenance { .. } => StatusCode::SERVICE_UNAVAILABLE,
             // Keeps the method and the body, unlike 301 and 302.
             Self::UseHttps { .. } | Self::Moved { .. } => StatusCode::PERMANENT_REDIRECT,
+            Self::UseDomain { .. } => StatusCode::TEMPORARY_REDIRECT,
             Self::Login { .. } | Self::NotSignedIn => StatusCode::UNAUTHORIZED,
             Self::SignIn { .. } => StatusCode::SEE_OTHER,
             Self::NotAllowed { .. } | Self::NoMember | Self::BadTicket => StatusCode::FORBIDDEN,
@@ -134,7 +139,7 @@ impl Page {
             Self::Crowded { .. } => "crowded",
             Self::NoRoom => "no-room",
             Self::Maintenance { .. } => "maintenance",
-            Self::UseHttps { .. } => "use-https",
+            Self::UseHttps { .. } | Self::UseDomain { .. } => "use-https",
             Self::Moved { .. } => "moved",
             Self::Login { .. } => "login",
             Self::SignIn { .. } | Self::NotSignedIn | Self::BadTicket => "sign-in",
@@ -198,7 +203,9 @@ impl Page {
                     .into()
             }
             Self::Maintenance { host } => format!("{host} is in maintenance.\n"),
-            Self::UseHttps { location } | Self::Moved { location } => format!("This app is available at {location}\n"),
+            Self::UseHttps { location } | Self::UseDomain { location } | Self::Moved { location } => {
+                format!("This app is available at {location}\n")
+            }
             Self::Login { host } => format!("{host} requires a user name and a password.\n"),
             Self::TooMany { wait } => {
                 format!("Too many requests came from your address. Try again in {} s.\n", wait.as_secs())
@@ -257,7 +264,7 @@ impl Page {
                     lines.into_iter().filter_map(|(name, value)| Some((name, HeaderValue::try_from(value?).ok()?))),
                 );
             }
-            Self::UseHttps { location } | Self::Moved { location } => {
+            Self::UseHttps { location } | Self::UseDomain { location } | Self::Moved { location } => {
                 if let Ok(location) = HeaderValue::try_from(location) {
                     headers.insert(LOCATION, location);
                 }

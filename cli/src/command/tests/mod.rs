@@ -249,7 +249,6 @@ fn invalid_command_lines_are_refused_with_exit_code_2() {
         "cert add chain.pem",
         "cert remove",
         "acme",
-        "acme set --agree-tos",
         "acme set --email a@b.c --staging --directory https://a/dir --agree-tos",
         "acme set --email a@b.c --eab-kid k --agree-tos",
         "label",

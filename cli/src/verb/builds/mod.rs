@@ -23,7 +23,7 @@ mod settings;
 mod staged;
 mod template;
 pub(crate) mod unattended;
-mod which_app;
+pub(crate) mod which_app;
 
 use clap::Subcommand;
 

@@ -125,12 +125,12 @@ pub(super) fn name_from_folder(path: &Path) -> Option<AppName> {
     name.trim_end_matches('-').parse().ok()
 }
 
-pub(super) fn can_ask() -> bool {
+pub(crate) fn can_ask() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
 /// `default` is the answer if the user only presses Enter.
-pub(super) fn confirm(question: &str, default: bool) -> anyhow::Result<bool> {
+pub(crate) fn confirm(question: &str, default: bool) -> anyhow::Result<bool> {
     output::prompt(&format!("{question} [{}] ", if default { "Y/n" } else { "y/N" }))?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).context("cannot read the answer")?;

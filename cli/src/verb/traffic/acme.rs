@@ -36,7 +36,7 @@ pub enum Verb {
 pub struct SetArgs {
     /// Contact address for the certificate authority
     #[arg(long)]
-    pub email: String,
+    pub email: Option<String>,
     /// URL of the ACME directory [default: Let's Encrypt]
     #[arg(long)]
     pub directory: Option<String>,
@@ -94,7 +94,7 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
     let staging = args.staging.then(|| AcmeSettings::LETS_ENCRYPT_STAGING.to_owned());
     let body = SetAcme {
         directory: args.directory.or(staging),
-        email: args.email,
+        email: args.email.unwrap_or_default(),
         agree_tos: args.agree_tos,
         authority: args.ca_file.as_ref().map(read).transpose()?,
         eab_kid: args.eab_kid,

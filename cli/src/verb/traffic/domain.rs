@@ -8,8 +8,9 @@ use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::query::{AppQuery, DomainQuery};
 use pontoon_api::traffic::dns::SetCloudflare;
-use pontoon_api::traffic::edge::{AddDomain, CertificateState, Domain};
+use pontoon_api::traffic::edge::{AddDomain, CertificateState, Domain, DomainAdded};
 use pontoon_api::{Balancer, call};
+use pontoon_model::{AcmeSettings, AppName};
 
 use super::{access, base_domain};
 use crate::args::{AppArg, Format};
@@ -17,12 +18,13 @@ use crate::error::Usage;
 use crate::output::{self, age, table};
 use crate::session::{Session, app_of};
 use crate::small_file;
+use crate::verb::builds::which_app;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Add a domain to an app, and print the DNS records to create
+    /// Add a domain with HTTPS to an app, and print the DNS records to create
     #[command(alias = "add")]
-    Create(DomainArgs),
+    Create(CreateArgs),
     /// Remove a domain from an app
     Remove(DomainArgs),
     /// Check whether a domain's DNS records point to the cluster
@@ -60,6 +62,18 @@ pub struct DomainArgs {
     pub domain: String,
     #[command(flatten)]
     pub app: AppArg,
+}
+
+#[derive(Debug, Args)]
+pub struct CreateArgs {
+    #[command(flatten)]
+    pub named: DomainArgs,
+    /// Agree to the terms of Let's Encrypt without being asked, if automatic certificates are still off
+    #[arg(long)]
+    pub agree_tos: bool,
+    /// Contact address for Let's Encrypt, if this turns automatic certificates on
+    #[arg(long)]
+    pub email: Option<String>,
 }
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
@@ -100,12 +114,29 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     }
 }
 
-async fn add(session: &Session, args: &DomainArgs) -> anyhow::Result<()> {
-    let (domain, app) = (parse(&args.domain)?, app_of(&args.app)?);
+/// Asks for the consent to the authority's terms if that is all that HTTPS needs.
+async fn add_with_consent(session: &Session, app: &AppName, mut request: AddDomain) -> anyhow::Result<DomainAdded> {
+    let added = session.client.send(call::add_domain(app, &request)).await?;
+    let question = format!(
+        "Get certificates for HTTPS from Let's Encrypt? That agrees to its terms, at {}",
+        AcmeSettings::LETS_ENCRYPT_TERMS
+    );
+    if !added.awaits_consent || !which_app::can_ask() || !which_app::confirm(&question, true)? {
+        return Ok(added);
+    }
+    request.agree_tos = true;
+    let agreed = session.client.send(call::add_domain(app, &request)).await;
+    let agreed = agreed.with_context(|| format!("{} was added, but has no HTTPS", request.domain))?;
+    Ok(DomainAdded { already: added.already, ..agreed })
+}
+
+async fn add(session: &Session, args: &CreateArgs) -> anyhow::Result<()> {
+    let (domain, app) = (parse(&args.named.domain)?, app_of(&args.named.app)?);
     domain.check_reachable().map_err(|error| Usage(error.to_string()))?;
-    let added = session.client.send(call::add_domain(&app, &AddDomain { domain: domain.to_string() })).await?;
+    let request = AddDomain { domain: domain.to_string(), agree_tos: args.agree_tos, email: args.email.clone() };
+    let added = add_with_consent(session, &app, request).await?;
     output::print(session.format, &added, |added| match added.already {
-        true => format!("{app} already has the domain {domain}; nothing changed"),
+        true => format!("{app} already has the domain {domain}"),
         false => format!("{app} is now served at {domain}"),
     })?;
     match &added.records {
@@ -120,6 +151,14 @@ async fn add(session: &Session, args: &DomainArgs) -> anyhow::Result<()> {
         }
         Some(_) => {}
         None => note_records(session, domain.host()).await,
+    }
+    added.changed.notes.iter().for_each(|note| output::note(note));
+    if added.awaits_consent {
+        output::note(&format!(
+            "{domain} has no HTTPS. To agree to the terms of Let's Encrypt ({}) and get a certificate, run `pontoon \
+             domain create {domain} --app {app} --agree-tos`",
+            AcmeSettings::LETS_ENCRYPT_TERMS
+        ));
     }
     if session.format == Format::Table {
         // Only a hint: the domain was added.

@@ -27,7 +27,7 @@ pub enum Verb {
     },
     /// Change an app's traffic settings
     #[command(after_help = "\
-Settings: affinity, compress, retry_unsafe, http2, https_only, maintenance (on or off); hold, slow_start, first_byte, idle, hsts
+Settings: affinity, compress, retry_unsafe, http2, allow_http, https_only, maintenance (on or off); hold, slow_start, first_byte, idle, hsts
 (times like 10s); body, head (sizes like 10MiB); rate, servo_requests (numbers); retry_statuses (like 502,503);
 error_page, maintenance_page (HTML, or @FILE). NAME= resets a setting to its default.")]
     Set(SetArgs),
@@ -94,6 +94,7 @@ const SETTINGS: &[(&str, &str, Kind)] = &[
     ("idle", "idle_ms", Kind::Millis),
     ("http2", "http2", Kind::Switch),
     ("rate", "rate", Kind::Number),
+    ("allow_http", "allow_http", Kind::Switch),
     ("https_only", "https_only", Kind::Switch),
     ("hsts", "hsts_seconds", Kind::Seconds),
     ("maintenance", "maintenance", Kind::Switch),
@@ -118,6 +119,9 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             output::print(session.format, &changed, |_| format!("changed the traffic settings of {app}"))?;
             if session.format == Format::Table && change.get("https_only") == Some(&json!(true)) {
                 warn_of_missing_certificates(session, &app).await;
+            }
+            if change.get("https_only") == Some(&json!(false)) && !change.contains_key("allow_http") {
+                output::note("names with a certificate redirect to HTTPS all the same, unless you set allow_http=on");
             }
             Ok(())
         }

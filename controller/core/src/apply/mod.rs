@@ -259,6 +259,8 @@ impl State {
             Command::NoteAcmeAccount(command) => self.note_acme_account(command),
             Command::NoteOrder(command) => self.note_order(command),
             Command::SetChallenge(command) => self.set_challenge(command),
+            Command::SuggestRenewal(command) => self.suggest_renewal(command),
+            Command::NoteHttpsPort(command) => self.note_https_port(command),
             Command::RegisterPeer(command) => self.register_peer(command),
             Command::SetSources(command) => self.set_sources(command),
             Command::SetOpenPorts(command) => self.set_open_ports(command),
@@ -316,6 +318,10 @@ impl State {
         self.put_feature_level(to);
         if to == level::RULES {
             self.add_ids_and_permits();
+        }
+        if to == level::SAFE_DEFAULTS {
+            // From now on the edge table has the redirects to HTTPS.
+            self.change_edge(|_| ());
         }
         Ok(Reply::Done)
     }
@@ -431,6 +437,8 @@ fn needs_deduplication(command: &Command) -> bool {
             | Command::RegisterHost(_)
             | Command::RegisterBalancer(_)
             | Command::RegisterPeer(_)
+            | Command::NoteHttpsPort(_)
+            | Command::SuggestRenewal(_)
             | Command::SetSources(_)
             | Command::SetOpenPorts(_)
             | Command::RegisterController(_)

@@ -222,6 +222,8 @@ commands! {
     NoteStoredState,
     NoteKeptBackups,
     NoteWrittenFiles,
+    NoteHttpsPort,
+    SuggestRenewal,
     ProtectApp,
     DismissFinding,
     Undelete,

@@ -91,6 +91,14 @@ pub struct RegisterBalancer {
     pub listen: SocketAddr,
 }
 
+/// Records where visitors reach a balancer with HTTPS.
+#[wire(kind = 155, level = 8)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteHttpsPort {
+    pub balancer: BalancerName,
+    pub port: Option<u16>,
+}
+
 /// Records how other balancers reach a balancer; sent when its session begins.
 #[wire(kind = 185, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

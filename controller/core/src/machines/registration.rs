@@ -9,8 +9,8 @@ use pontoon_model::{
 };
 
 use super::commands::{
-    DescribeHost, DrainHost, LabelHost, NoteClone, RegisterBalancer, RegisterController, RegisterHost, RegisterPeer,
-    RemoveController, ReportServos, SetTiming,
+    DescribeHost, DrainHost, LabelHost, NoteClone, NoteHttpsPort, RegisterBalancer, RegisterController, RegisterHost,
+    RegisterPeer, RemoveController, ReportServos, SetTiming,
 };
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
@@ -167,6 +167,7 @@ impl State {
             registered_at: old.map_or(self.header.time, |old| old.registered_at),
             version: old.map_or(self.header.index, |old| old.version),
             listen: command.listen,
+            https_port: old.and_then(|old| old.https_port),
         };
         if old.is_none_or(|old| **old != balancer) {
             if let Some(peer) = self.edge.peers.get(&balancer.name).filter(|peer| peer.site != balancer.site) {
@@ -176,6 +177,14 @@ impl State {
             }
             self.put_balancer(balancer);
         }
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn note_https_port(&mut self, NoteHttpsPort { balancer, port }: &NoteHttpsPort) -> Outcome {
+        let Some(row) = self.balancers.get(balancer).cloned() else {
+            return Err(Rejected::conflict(format!("balancer {balancer} is not registered (any more)")));
+        };
+        self.put_balancer(Balancer { https_port: *port, ..Balancer::clone(&row) });
         Ok(Reply::Done)
     }
 

@@ -29,6 +29,8 @@ pub struct Edge {
     pub(crate) access: OrdMap<AppName, Arc<AccessRow>>,
     /// By fingerprint.
     pub(crate) certificates: OrdMap<Digest, Arc<Certificate>>,
+    /// Index of `certificates` by each of their names.
+    pub(crate) certificates_by_name: OrdMap<String, OrdSet<Digest>>,
     pub(crate) keys: Option<Arc<EdgeKeys>>,
     /// By host name.
     pub(crate) challenges: OrdMap<String, Arc<Challenge>>,
@@ -151,6 +153,27 @@ impl Edge {
     /// All certificates, by fingerprint.
     pub fn certificates(&self) -> impl Iterator<Item = &Arc<Certificate>> {
         self.certificates.values()
+    }
+
+    pub(crate) fn put_certificate(&mut self, row: Arc<Certificate>) {
+        self.remove_certificate(&row.fingerprint);
+        for name in &row.names {
+            self.certificates_by_name.entry(name.clone()).or_default().insert(row.fingerprint);
+        }
+        self.certificates.insert(row.fingerprint, row);
+    }
+
+    pub(crate) fn remove_certificate(&mut self, fingerprint: &Digest) {
+        let Some(row) = self.certificates.remove(fingerprint) else { return };
+        for name in &row.names {
+            let others = self.certificates_by_name.remove(name).unwrap_or_default().without(fingerprint);
+            self.certificates_by_name.extend((!others.is_empty()).then(|| (name.clone(), others)));
+        }
+    }
+
+    /// The certificates with exactly this name, which may be a wildcard.
+    pub(crate) fn certificates_named(&self, name: &str) -> impl Iterator<Item = &Arc<Certificate>> + use<'_> {
+        self.certificates_by_name.get(name).into_iter().flatten().filter_map(|one| self.certificates.get(one))
     }
 
     pub fn certificate(&self, fingerprint: &Digest) -> Option<&Arc<Certificate>> {

@@ -202,7 +202,7 @@ impl State {
             }
             Certificate::KIND => {
                 let row = decode_envelope::<Certificate>(&envelope)?;
-                self.change_edge(|edge| edge.certificates.insert(row.fingerprint, row.into()));
+                self.change_edge(|edge| edge.put_certificate(row.into()));
             }
             EdgeKeys::KIND => {
                 let row = decode_envelope::<EdgeKeys>(&envelope)?;

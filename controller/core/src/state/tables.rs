@@ -330,12 +330,12 @@ impl State {
     pub(crate) fn put_certificate_row(&mut self, row: Certificate) {
         let (fingerprint, row) = (row.fingerprint, Arc::new(row));
         self.touched.put(RowKey::Certificate(fingerprint), Row::Certificate(row.clone()));
-        self.change_edge(|edge| edge.certificates.insert(fingerprint, row));
+        self.change_edge(|edge| edge.put_certificate(row));
     }
 
     pub(crate) fn remove_certificate_row(&mut self, fingerprint: &Digest) {
         self.touched.remove(RowKey::Certificate(*fingerprint), None);
-        self.change_edge(|edge| edge.certificates.remove(fingerprint));
+        self.change_edge(|edge| edge.remove_certificate(fingerprint));
     }
 
     pub(crate) fn put_order(&mut self, row: OrderRow) {

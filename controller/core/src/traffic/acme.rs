@@ -1,8 +1,9 @@
 //! ACME: settings, account, orders and challenges of the certificates that the cluster orders.
 
-use pontoon_model::{AcmeAccount, AcmeRow, Certificate, CertificateOrigin, Digest};
+use pontoon_model::{AcmeAccount, AcmeRow, Certificate, CertificateOrigin, Digest, OrderRow};
 
-use super::commands::{NoteAcmeAccount, NoteOrder, SetAcme, SetChallenge};
+use super::commands::{NoteAcmeAccount, NoteOrder, SetAcme, SetChallenge, SuggestRenewal};
+use crate::level::{self, SAFE_DEFAULTS};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -24,6 +25,9 @@ impl State {
             return Ok(Reply::Done);
         };
         settings.check().map_err(Rejected::invalid)?;
+        if settings.email.is_empty() && self.feature_level() < SAFE_DEFAULTS {
+            return Err(Rejected::invalid(level::refusal("an account without an e-mail address", SAFE_DEFAULTS)));
+        }
         if let Some(external) = &settings.external {
             self.check_secret(&external.hmac)?;
         }
@@ -62,6 +66,16 @@ impl State {
         Ok(Reply::Done)
     }
 
+    pub(crate) fn suggest_renewal(&mut self, SuggestRenewal { certificate, at }: &SuggestRenewal) -> Outcome {
+        let ordered = self.edge.certificate(certificate).filter(|row| row.origin == CertificateOrigin::Ordered);
+        let Some(host) = ordered.and_then(|row| row.names.first()).cloned() else { return Ok(Reply::Done) };
+        self.check_ordered(&host)?;
+        let (known, now) = (self.acme.order(&host).map(|order| OrderRow::clone(order)), self.header.time);
+        let order = known.unwrap_or(OrderRow { host, trouble: None, begun_at: now, next_try: now, suggested: None });
+        self.put_order(OrderRow { suggested: Some(*at), ..order });
+        Ok(Reply::Done)
+    }
+
     pub(crate) fn note_order(&mut self, command: &NoteOrder) -> Outcome {
         let NoteOrder { host, order } = command;
         let Some(order) = order else {
@@ -72,7 +86,8 @@ impl State {
         if order.host != *host {
             return Err(Rejected::invalid(format!("the order is for {}, not for {host}", order.host)));
         }
-        self.put_order(order.clone());
+        let suggested = self.acme.order(host).and_then(|known| known.suggested);
+        self.put_order(OrderRow { suggested, ..order.clone() });
         Ok(Reply::Done)
     }
 

@@ -1,6 +1,6 @@
 //! Which certificate each host name of an app has, and when the cluster orders a new one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,9 @@ pub const UPLOADED_ENDS_SOON: Duration = Duration::from_secs(24 * 3600);
 
 /// How long before its end people are told of a certificate that is not renewed.
 const WARNED_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
+
+/// Let's Encrypt dates its certificates back by an hour.
+const YOUNGEST_RENEWED: Duration = Duration::from_hours(2);
 
 /// Backoff after the first two failures. The first is often a DNS change that has not spread yet. Let's Encrypt allows five
 /// failed validations of a name per hour, and one attempt may fail two (HTTP-01 and TLS-ALPN-01): these waits allow at most two
@@ -58,9 +61,14 @@ pub struct Due {
     pub next: Option<Timestamp>,
 }
 
-/// When an ordered certificate is renewed: after two thirds of its validity.
-pub fn renewed_at(certificate: &Certificate) -> Timestamp {
-    certificate.begins.plus(certificate.ends.since(certificate.begins) * 2 / 3)
+/// When an ordered certificate is renewed: at the time that its authority has `suggested`, or else after two thirds of
+/// its validity. No suggestion makes the cluster renew without pause, or too late for a second try.
+pub fn renewed_at(certificate: &Certificate, suggested: Option<Timestamp>) -> Timestamp {
+    let (begins, life) = (certificate.begins, certificate.ends.since(certificate.begins));
+    match suggested {
+        Some(at) => at.clamp(begins.plus((life / 10).min(YOUNGEST_RENEWED)), begins.plus(life * 4 / 5)),
+        None => begins.plus(life * 2 / 3),
+    }
 }
 
 /// The backoff after this many failed orders in a row.
@@ -124,23 +132,29 @@ pub fn ending_soon(state: &State, now: Timestamp, by_dns: bool) -> Vec<(String, 
     hosts(state, now, by_dns).into_iter().filter_map(ends_soon).collect()
 }
 
+/// Host names that have no certificate although two orders were tried, with the last error. The first failure is often
+/// a DNS record that has not spread yet. `by_dns` as in [`due`].
+pub fn missing(state: &State, now: Timestamp, by_dns: bool) -> Vec<(String, String)> {
+    let of_account = state.acme().row().and_then(|row| row.trouble.as_ref());
+    let keeps_failing = |one: HostCertificate| {
+        let trouble = one.order.as_ref().and_then(|order| order.trouble.as_ref()).or(of_account)?;
+        let is_awaited = one.shown.is_none() && matches!(one.ordering, Ordering::At(_));
+        (is_awaited && trouble.failures > 1).then(|| (one.host.clone(), trouble.error.clone()))
+    };
+    hosts(state, now, by_dns).into_iter().filter_map(keeps_failing).collect()
+}
+
 fn earliest(next: &mut Option<Timestamp>, at: Timestamp) {
     *next = Some(next.map_or(at, |known| known.min(at)));
 }
 
 /// Every host name of the apps and the dashboard once, sorted; `by_dns` as in [`due`].
 pub fn hosts(state: &State, now: Timestamp, by_dns: bool) -> Vec<HostCertificate> {
-    let shown = CertificatesByName::of(state);
     let dashboard = state.edge().dashboard().map(|address| address.host.as_str());
     let wildcard = state.edge().zone().map(|zone| zone.wildcard()).filter(|wildcard| is_covered(state, wildcard));
     let domains = state.edge().domains().map(|row| row.domain.host());
     let hosts: BTreeSet<&str> = domains.chain(dashboard).chain(wildcard.as_deref()).collect();
-    hosts.into_iter().map(|host| of_host(state, &shown, host, (now, by_dns))).collect()
-}
-
-/// As in [`hosts`], also for a name that nothing has yet.
-pub fn host(state: &State, host: &str, now: Timestamp, by_dns: bool) -> HostCertificate {
-    of_host(state, &CertificatesByName::of(state), host, (now, by_dns))
+    hosts.into_iter().map(|name| host(state, name, now, by_dns)).collect()
 }
 
 /// Whether `host` has a certificate, or gets one once it is added. Default host names only get that of the zone.
@@ -148,7 +162,7 @@ pub fn is_expected(state: &State, host: &str) -> bool {
     let is_default = host.split_once('.').is_some_and(|(_, parent)| parent == state.settings().base_domain);
     let is_ordered = (!is_default || is_covered(state, host))
         && state.acme().row().is_some_and(|row| !row.settings.except.contains(host));
-    is_ordered || CertificatesByName::of(state).best(host).is_some()
+    is_ordered || shown(state, host).is_some()
 }
 
 /// Whether `host` uses the certificate of the zone's wildcard.
@@ -156,70 +170,48 @@ fn is_covered(state: &State, host: &str) -> bool {
     state.edge().zone().is_some_and(|zone| zone.covers(host))
 }
 
-fn of_host(
-    state: &State,
-    shown: &CertificatesByName<'_>,
-    host: &str,
-    (now, by_dns): (Timestamp, bool),
-) -> HostCertificate {
+/// As in [`hosts`], also for a name that nothing has yet.
+pub fn host(state: &State, host: &str, now: Timestamp, by_dns: bool) -> HostCertificate {
     let zone = state.edge().zone().filter(|zone| zone.answers_for(host));
     if let Some(wildcard) =
         zone.filter(|zone| zone.covers(host)).map(|zone| zone.wildcard()).filter(|name| name != host)
     {
-        let of_wildcard = of_host(state, shown, &wildcard, (now, by_dns));
-        return HostCertificate { host: host.to_owned(), shown: shown.best(host).cloned(), ..of_wildcard };
+        let of_wildcard = self::host(state, &wildcard, now, by_dns);
+        return HostCertificate { host: host.to_owned(), shown: shown(state, host).cloned(), ..of_wildcard };
     }
     let (order, by_dns) = (state.acme().order(host).cloned(), by_dns || zone.is_some());
-    let uploaded = shown.find(host, CertificateOrigin::Uploaded);
-    let ordered = shown.find(host, CertificateOrigin::Ordered);
+    let newest = |origin| covering(state, host).filter(|row| row.origin == origin).max_by_key(|row| row.ends);
+    let (uploaded, ordered) = (newest(CertificateOrigin::Uploaded), newest(CertificateOrigin::Ordered));
     let ordering = match state.acme().row() {
         _ if host.starts_with('*') && !by_dns => Ordering::Wildcard,
         None => Ordering::Off,
         Some(row) if row.settings.except.contains(host) => Ordering::Excepted,
         Some(_) if uploaded.is_some_and(|row| row.ends > now.plus(UPLOADED_ENDS_SOON)) => Ordering::Covered,
         Some(_) => {
-            let due = ordered.map_or(Timestamp(0), |row| renewed_at(row));
+            let suggested = order.as_ref().and_then(|order| order.suggested);
+            let due = ordered.map_or(Timestamp(0), |row| renewed_at(row, suggested));
             Ordering::At(order.as_ref().map_or(due, |order| due.max(order.next_try)))
         }
     };
-    HostCertificate { host: host.to_owned(), shown: shown.best(host).cloned(), ordering, order }
+    HostCertificate { host: host.to_owned(), shown: shown(state, host).cloned(), ordering, order }
 }
 
-/// Certificates by host name. Like the balancers, it prefers the one that expires last.
-struct CertificatesByName<'a> {
-    by_name: BTreeMap<&'a str, Vec<&'a Arc<Certificate>>>,
+/// The certificate that balancers serve for `host`: one with exactly this name, else one for the wildcard that covers
+/// it. Of several, they prefer the one that expires last.
+pub fn shown<'a>(state: &'a State, host: &str) -> Option<&'a Arc<Certificate>> {
+    let best = |name: &str| state.edge().certificates_named(name).max_by_key(|row| (row.ends, row.fingerprint));
+    best(host).or_else(|| best(&wildcard_over(host)?))
 }
 
-impl<'a> CertificatesByName<'a> {
-    fn of(state: &'a State) -> Self {
-        let mut by_name: BTreeMap<&str, Vec<&Arc<Certificate>>> = BTreeMap::new();
-        for row in state.edge().certificates() {
-            row.names.iter().for_each(|name| by_name.entry(name).or_default().push(row));
-        }
-        Self { by_name }
-    }
+/// All certificates that are valid for `host`, whatever their time.
+pub(crate) fn covering<'a>(state: &'a State, host: &str) -> impl Iterator<Item = &'a Arc<Certificate>> + use<'a> {
+    let names = [host.to_owned()].into_iter().chain(wildcard_over(host));
+    names.flat_map(|name| state.edge().certificates_named(&name))
+}
 
-    /// The certificate that balancers serve for `host`: one with exactly this name, else one for the wildcard that covers it.
-    fn best(&self, host: &str) -> Option<&'a Arc<Certificate>> {
-        let wild = || self.best_named(&self.wildcard(host)?, |_| true);
-        self.best_named(host, |_| true).or_else(wild)
-    }
-
-    /// The certificate of this origin that covers `host` and expires last.
-    fn find(&self, host: &str, origin: CertificateOrigin) -> Option<&'a Arc<Certificate>> {
-        let exact = self.best_named(host, |row| row.origin == origin);
-        let wild = self.wildcard(host).and_then(|name| self.best_named(&name, |row| row.origin == origin));
-        exact.into_iter().chain(wild).max_by_key(|row| row.ends)
-    }
-
-    fn best_named(&self, name: &str, fits: impl Fn(&Certificate) -> bool) -> Option<&'a Arc<Certificate>> {
-        let named = self.by_name.get(name).into_iter().flatten();
-        named.filter(|row| fits(row)).max_by_key(|row| (row.ends, row.fingerprint)).copied()
-    }
-
-    fn wildcard(&self, host: &str) -> Option<String> {
-        (!host.starts_with('*')).then(|| Some(format!("*{}", &host[host.find('.')?..]))).flatten()
-    }
+fn wildcard_over(host: &str) -> Option<String> {
+    let parent = &host[host.find('.')?..];
+    (!host.starts_with('*')).then(|| format!("*{parent}"))
 }
 
 #[cfg(test)]

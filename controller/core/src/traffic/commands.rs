@@ -184,3 +184,11 @@ pub struct ChangeSettings {
     /// Default host names are `APP.BASE_DOMAIN`.
     pub base_domain: String,
 }
+
+/// Records when the authority wants a certificate renewed. It is dropped if that has been replaced meanwhile.
+#[wire(kind = 156, level = 8)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SuggestRenewal {
+    pub certificate: Digest,
+    pub at: pontoon_model::Timestamp,
+}

@@ -168,12 +168,13 @@ impl State {
 
     pub(crate) fn remove_certificate(&mut self, command: &RemoveCertificate) -> Outcome {
         let fingerprint = &command.fingerprint;
-        if self.edge.certificate(fingerprint).is_none() {
+        let Some(certificate) = self.edge.certificate(fingerprint) else {
             return Err(Rejected::not_found(format!(
                 "there is no certificate {}; `pontoon cert list` lists the certificates",
                 fingerprint.short()
             )));
-        }
+        };
+        super::https::check_not_dashboards_last(self, certificate)?;
         self.remove_certificate_row(fingerprint);
         Ok(Reply::Done)
     }

@@ -6,5 +6,6 @@ pub(crate) mod commands;
 mod dns_failover;
 mod domain_moves;
 pub mod edge;
+pub mod https;
 pub mod ports;
 mod zone;

@@ -95,6 +95,7 @@ impl<'a> AppTables<'a> {
             // Of the cluster. Certificates are ordered again.
             version: _,
             certificates: _,
+            certificates_by_name: _,
             keys: _,
             challenges: _,
             peers: _,

@@ -492,6 +492,7 @@ pub fn edge_table_after(table: &EdgeTable, old: &State, new: &State) -> EdgeTabl
     }
     entries.extend(new.dashboard_entry().map(|entry| Arc::new(EdgeEntry::Dashboard(entry))));
     entries.extend(now.zone().map(|zone| Arc::new(EdgeEntry::Zone(zone.as_ref().clone()))));
+    entries.extend(crate::traffic::https::main_hosts(new).map(|main_hosts| Arc::new(EdgeEntry::Https { main_hosts })));
     EdgeTable { version: now.version(), entries }
 }
 

@@ -499,3 +499,10 @@ pub fn assignment(state: &State, host: &HostName) -> Assignment {
     let as_kept = |_: &SecretPlace, value: &Secret| Ok::<_, std::convert::Infallible>(value.0.clone());
     view::assignment(state, host, as_kept).unwrap()
 }
+
+/// The edge table without the entry that every cluster has.
+pub fn edge_table(state: &State) -> pontoon_model::EdgeTable {
+    let mut table = view::edge_table(state);
+    table.entries.retain(|entry| entry.key() != pontoon_model::EdgeKey::Https);
+    table
+}

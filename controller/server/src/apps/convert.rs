@@ -10,8 +10,9 @@ use pontoon_core::apps::built_in;
 use pontoon_core::apps::plan::rollout;
 use pontoon_core::state::host_names::default_host;
 use pontoon_core::state::progress::{has_completed, is_finished_job};
+use pontoon_core::traffic::https;
 use pontoon_model::{
-    App, AppName, Deployment, Exit, MemoryBytes, Phase, ProcessName, Release, Scale, Servo, ServoStatus,
+    App, AppName, Deployment, Exit, MemoryBytes, Phase, ProcessName, Release, Scale, Servo, ServoStatus, Timestamp,
 };
 
 pub(crate) type WaitReasons = BTreeMap<AppName, Vec<String>>;
@@ -37,7 +38,7 @@ pub(crate) fn app(state: &State, app: &App, waiting: &WaitReasons) -> api::App {
         project: app.project.clone(),
         name: app.name.clone(),
         created_at: app.created_at.0,
-        urls: urls(state, &host),
+        urls: urls_of_app(state, app),
         live: app.live.map(|live| live.release),
         released_at: live.map(|live| live.created_at.0),
         commit: live.and_then(|live| live.settings.commit.clone()),
@@ -55,14 +56,35 @@ pub(crate) fn app(state: &State, app: &App, waiting: &WaitReasons) -> api::App {
     }
 }
 
-/// The URLs at which a host name is reached.
+/// Its best address first.
+pub(crate) fn urls_of_app(state: &State, app: &App) -> Vec<String> {
+    let main = https::main_host(state, &app.name, now()).map(|host| secure_urls(state, host));
+    main.into_iter().flatten().chain(urls(state, &default_host(state, app))).collect()
+}
+
+/// The URLs at which a host name is reached: with HTTPS if it has a certificate.
 pub(crate) fn urls(state: &State, host: &str) -> Vec<String> {
-    let ports: BTreeSet<u16> = state.balancers().map(|balancer| balancer.listen.port()).collect();
-    let url = |port| match port {
-        80 => format!("http://{host}/"),
-        port => format!("http://{host}:{port}/"),
-    };
+    let secure = secure_urls(state, host);
+    if !secure.is_empty() {
+        return secure;
+    }
+    at_ports(("http", 80), host, state.balancers().map(|balancer| balancer.listen.port()).collect())
+}
+
+fn secure_urls(state: &State, host: &str) -> Vec<String> {
+    if !https::has_certificate(state, host, now()) {
+        return Vec::new();
+    }
+    at_ports(("https", 443), host, state.balancers().filter_map(|balancer| balancer.https_port).collect())
+}
+
+fn at_ports((scheme, usual): (&str, u16), host: &str, ports: BTreeSet<u16>) -> Vec<String> {
+    let url = |port| if port == usual { format!("{scheme}://{host}/") } else { format!("{scheme}://{host}:{port}/") };
     ports.into_iter().map(url).collect()
+}
+
+fn now() -> Timestamp {
+    Timestamp(pontoon_kit::clock::unix_millis())
 }
 
 pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &WaitReasons) -> api::Deployment {

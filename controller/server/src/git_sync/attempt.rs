@@ -3,7 +3,6 @@
 use pontoon_api::StartBuild;
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_core::apps::data_folders;
-use pontoon_core::state::host_names::default_host;
 use pontoon_core::{State, level};
 use pontoon_model::git::{Attempt, GitRow, Outcome};
 use pontoon_model::{AppName, Build, BuildOutcome, BuildState, Commit, Phase};
@@ -11,7 +10,7 @@ use pontoon_model::{AppName, Build, BuildOutcome, BuildState, Commit, Phase};
 use super::forge::{Status, Verdict};
 use super::task::Watcher;
 use super::{compose, shortened};
-use crate::apps::convert::urls;
+use crate::apps::convert::urls_of_app;
 use crate::builds::source;
 use crate::builds::start::Builder;
 use crate::rest::caller::Caller;
@@ -74,7 +73,7 @@ pub(super) fn url_of(state: &State, app: &AppName) -> Option<String> {
         None => state.app(app)?,
     };
     let has_address = state.project_of(&app.name).is_none() || state.is_web_service(app);
-    urls(state, &default_host(state, app)).into_iter().next().filter(|_| has_address)
+    urls_of_app(state, app).into_iter().next().filter(|_| has_address)
 }
 
 /// The notes of a commit as they are stored.

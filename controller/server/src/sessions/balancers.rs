@@ -107,7 +107,13 @@ impl BalancersService {
         }
         let (sources, reported) = watch::channel(None);
         let update = |state: &State, report: &SourceReport| sources::balancer_update(state, &hello.name, report);
+        let (_port, https_port) = watch::channel(Some(hello.https_port));
+        let note_port = |state: &State, &port: &Option<u16>| {
+            let is_new = state.balancer(&hello.name)?.https_port != port;
+            is_new.then(|| command::NoteHttpsPort { balancer: hello.name.clone(), port }.into())
+        };
         let ended = tokio::select! {
+            () = peering::keep_recorded(&self.feed, &self.proposer, https_port, note_port) => Ok(()),
             ended = self.receive(&hello.name, &mut inbound, tail_source.as_ref(), &sources) => ended,
             () = peering::keep_recorded(&self.feed, &self.proposer, reported, update) => Ok(()),
             ended = self.push_routes(&hello, (index, capabilities.pieces), outbox) => ended,
@@ -228,6 +234,8 @@ impl BalancersService {
         // As for the routes, catch up first.
         let known = self.feed.at(index).await.edge().version();
         let readable = |table: Arc<EdgeTable>| {
+            let table =
+                if level >= pontoon_core::level::SAFE_DEFAULTS { table } else { edge::without_redirects(&table) };
             let table = if level >= pontoon_core::level::WALLS { table } else { edge::without_allowlists(table) };
             let table = if level >= pontoon_core::level::ZONE { table } else { edge::without_zone(&table) };
             if level >= pontoon_core::level::ACCOUNTS {

@@ -62,6 +62,12 @@ pub(super) fn without_zone(table: &EdgeTable) -> Arc<EdgeTable> {
     Arc::new(EdgeTable { version: table.version, entries: table.entries.iter().filter(is_known).cloned().collect() })
 }
 
+/// The table for a balancer of version 1.1, which redirects only with `https_only`.
+pub(super) fn without_redirects(table: &EdgeTable) -> Arc<EdgeTable> {
+    let entries = table.entries.iter().filter(|entry| !matches!(***entry, EdgeEntry::Https { .. })).cloned();
+    Arc::new(EdgeTable { version: table.version, entries: entries.collect() })
+}
+
 fn closed(app: &pontoon_model::AppName) -> EdgeEntry {
     EdgeEntry::App { app: app.clone(), traffic: pontoon_model::Traffic { maintenance: true, ..Default::default() } }
 }
@@ -138,6 +144,7 @@ fn unseal_entry(entry: Arc<EdgeEntry>, keys: &SealingKeys) -> Result<Arc<EdgeEnt
         | EdgeEntry::Split { .. }
         | EdgeEntry::Dashboard(_)
         | EdgeEntry::Zone(_)
+        | EdgeEntry::Https { .. }
         | EdgeEntry::Access { .. } => entry,
     })
 }
@@ -152,6 +159,7 @@ fn size(entry: &EdgeEntry) -> usize {
                 names + certificate.chain.len() + certificate.key.0.len()
             }
             EdgeEntry::Challenge(_) => 0,
+            EdgeEntry::Https { main_hosts } => main_hosts.iter().map(|(from, to)| from.len() + to.len() + 16).sum(),
             EdgeEntry::Zone(zone) => (zone.balancers.len() + zone.faults.len()) * ENTRY_OVERHEAD,
             EdgeEntry::Dashboard(dashboard) => (dashboard.apps.len() + dashboard.visitors.len()) * ENTRY_OVERHEAD,
             EdgeEntry::Port { .. } | EdgeEntry::Split { .. } | EdgeEntry::Access { .. } => 0,

@@ -2,7 +2,7 @@
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::traffic::edge::{AddDomain, MoveDomain};
+use pontoon_api::traffic::edge::{AwaitDomain, MoveDomain};
 use pontoon_core::{Command, Reply, command, level};
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Certificate, CertificateOrigin};
@@ -49,7 +49,7 @@ pub(crate) async fn await_domain(
     Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
-    Json(AddDomain { domain }): Json<AddDomain>,
+    Json(AwaitDomain { domain }): Json<AwaitDomain>,
 ) -> ApiResult<Applied<Changed>> {
     let (state, domain) = (cluster.newest_state().await?, parse(&domain)?);
     if state.feature_level() >= level::DOMAIN_MOVES {

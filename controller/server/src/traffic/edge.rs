@@ -15,6 +15,7 @@ use pontoon_kit::clock;
 use pontoon_model::{self as model, AppName, CertificateOrigin, CollectMap, Digest, SecretPlace, Timestamp};
 use serde_json::Value;
 
+use super::acme::consent;
 use super::acme::describe::by_host;
 use super::domain_rights;
 use crate::certificate_chain;
@@ -54,15 +55,26 @@ pub(crate) async fn add_domain(
     caller: Caller,
     key: Key,
     Path(app): Path<AppName>,
-    Json(AddDomain { domain }): Json<AddDomain>,
+    Json(body): Json<AddDomain>,
 ) -> ApiResult<impl IntoResponse> {
-    let domain = parse(&domain)?;
+    let domain = parse(&body.domain)?;
     let state = api.cluster.newest_state().await?;
     let command = addition(&state, &caller, &app, &domain)?;
+    let consent = consent::given(&state, &caller, &body)?;
+    let is_insecure = consent.is_none() && consent::is_lacking(&state, domain.host());
     let already = state.edge().domain(&domain).is_some_and(|row| row.app == app);
     let records = Some(super::records::of_domain(&api, &state, domain.host(), Some(&app)).await);
-    let Applied { index, body: changed } = api.cluster.change(key, command).await?;
-    Ok(Applied { index, body: DomainAdded { changed, already, records } })
+    let Applied { mut index, body: mut changed } = api.cluster.change(key, command).await?;
+    if let Some(command) = consent {
+        let failed = |error| format!("{domain} was added, but certificates are still off ({error}); try again");
+        let proposed = api.cluster.proposer.propose(command.into()).await;
+        (_, index) = proposed.map_err(|error| ApiError::unavailable(failed(error)))?;
+    }
+    if is_insecure && !caller.is_admin() {
+        changed.notes.push(format!("{domain} has no HTTPS until a cluster admin runs `pontoon acme set --agree-tos`"));
+    }
+    let awaits_consent = is_insecure && caller.is_admin();
+    Ok(Applied { index, body: DomainAdded { changed, already, awaits_consent, records } })
 }
 
 /// The command that adds a domain, if the caller may give it to `app`.

@@ -26,6 +26,7 @@ use edge_keys::EdgeKeyRotator;
 pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, config: &Config, memory: LeaderMemory) {
     runner.add(DnsUpdater::new(api, config.dns_failover.clone(), memory));
     runner.add(zone::ZoneKeeper(api.clone()));
+    runner.add(acme::RenewalInfo(api.cluster.clone()));
     runner.add(EdgeKeyRotator {
         feed: api.cluster.feed.clone(),
         proposer: api.cluster.proposer.clone(),

@@ -11,7 +11,13 @@ use pontoon_model::{DnsTrouble, Timestamp};
 pub(crate) fn all(state: &State, now: Timestamp, by_dns: bool) -> Vec<Problem> {
     let expiring = certificates::ending_soon(state, now, by_dns);
     let expiring = expiring.iter().map(|(host, certificate)| expiring_certificate(host, certificate.ends, now));
-    expiring.chain(state.dns_trouble().map(dns_failover)).chain(delegation(state)).collect()
+    let missing = certificates::missing(state, now, by_dns).into_iter().map(missing_certificate);
+    expiring.chain(missing).chain(state.dns_trouble().map(dns_failover)).chain(delegation(state)).collect()
+}
+
+fn missing_certificate((host, error): (String, String)) -> Problem {
+    let message = format!("{host} has no HTTPS, since its certificate cannot be ordered: {error}");
+    Problem::new(Warning, Kind::CertificateMissing, host, message).next_step("fix that, then run `pontoon acme retry`")
 }
 
 fn delegation(state: &State) -> Option<Problem> {

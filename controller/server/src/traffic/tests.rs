@@ -191,7 +191,7 @@ async fn acme_is_configured_and_no_response_contains_a_key() {
         let trouble =
             Some(pontoon_model::Trouble { failures: 3, error: "why not".into(), at: pontoon_model::Timestamp(1) });
         let (begun_at, next_try) = (pontoon_model::Timestamp(1), pontoon_model::Timestamp(u64::MAX));
-        let order = pontoon_model::OrderRow { host: host.into(), trouble, begun_at, next_try };
+        let order = pontoon_model::OrderRow { host: host.into(), trouble, begun_at, next_try, suggested: None };
         pontoon_core::Command::from(pontoon_core::command::NoteOrder { host: host.into(), order: Some(order) })
     };
     api.api.cluster.propose_all(Key::none(), vec![failed("a.example")]).await.unwrap();
@@ -274,4 +274,35 @@ async fn events_cover_the_edge_table_with_the_fields_of_responses_and_without_se
         assert_eq!(of(&own), of(&all), "{table}");
     }
     assert!(own.iter().all(|change| change["table"] != "certificates"), "{own:?}");
+}
+
+#[tokio::test]
+async fn the_first_domain_asks_an_admin_for_consent_and_a_certificate_makes_it_the_apps_address() {
+    use pontoon_core::command::{NoteHttpsPort, RegisterBalancer};
+
+    use crate::rest::caller::Caller;
+
+    let (api, shop) = (Fixture::with_apps().await, parsed("shop"));
+    let balancer = RegisterBalancer { name: parsed("lb"), site: parsed("east"), listen: parsed("0.0.0.0:80") };
+    api.api.cluster.propose(Key::none(), balancer).await.unwrap();
+    api.api.cluster.propose(Key::none(), NoteHttpsPort { balancer: parsed("lb"), port: Some(443) }).await.unwrap();
+    let add = async |body: Value| api.run(call::add_domain(&shop, &from_json(body))).await;
+    for (domain, is_asked) in [("a.example", true), ("*.b.example", false), ("c.localhost", false)] {
+        assert_eq!(add(json!({"domain": domain})).await.1["awaits_consent"], is_asked, "{domain}");
+    }
+    assert_eq!(add(json!({"domain": "d.example", "agree_tos": true, "email": "nobody"})).await.0, 400);
+    assert!(api.state().edge().domain(&parsed("d.example")).is_none());
+    let agreeing = from_json(json!({"domain": "a.example", "agree_tos": true}));
+    assert!(super::acme::consent::given(&api.state(), &Caller::for_apps([&shop]), &agreeing).is_err());
+
+    let urls = async || api.run(call::show_app(&shop)).await.1["urls"].clone();
+    assert_eq!(urls().await, json!(["http://shop.localhost/"]));
+    let made = rcgen::generate_simple_self_signed(["a.example".to_owned()]).unwrap();
+    let upload = json!({"chain": made.cert.pem(), "key": made.signing_key.serialize_pem()});
+    assert!(api.run(call::put_certificate(&from_json(upload))).await.0 < 300);
+    assert_eq!(urls().await, json!(["https://a.example/", "http://shop.localhost/"]));
+
+    let agreed = add(json!({"domain": "d.example", "agree_tos": true})).await;
+    assert_eq!((agreed.0, &agreed.1["awaits_consent"]), (200, &json!(false)));
+    assert_eq!(api.run(call::show_acme()).await.1["directory"], pontoon_model::AcmeSettings::LETS_ENCRYPT);
 }

@@ -24,6 +24,7 @@ struct Table {
 /// The first message of a balancer.
 pub fn hello(name: &str, have: u64) -> BalancerHello {
     BalancerHello {
+        https_port: None,
         name: name.parse().unwrap(),
         site: "test.0".parse().unwrap(),
         listen: "127.0.0.1:8000".parse().unwrap(),

@@ -352,7 +352,7 @@ generate::endpoints! {
             move_domain(app: &AppName), body edge::MoveDomain => Changed;
         /// Names a domain that an app will get once it is ready. While it has no other, that is its `PONTOON_DOMAIN`.
         AwaitDomain: PUT "/v1/apps/{app}/domains/awaited", OwnApp,
-            await_domain(app: &AppName), body edge::AddDomain => Changed;
+            await_domain(app: &AppName), body edge::AwaitDomain => Changed;
         /// Removes a domain from an app.
         RemoveDomain: DELETE "/v1/apps/{app}/domains", OwnApp,
             remove_domain(app: &AppName), query DomainQuery => Changed;

@@ -14,7 +14,8 @@ pub struct SetAcme {
     /// URL of the ACME directory; absent: Let's Encrypt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory: Option<String>,
-    /// Contact address for the certificate authority.
+    /// Contact address for the certificate authority; may be empty.
+    #[serde(default)]
     pub email: String,
     /// Agreement to the authority's terms of service; must be true.
     #[serde(default)]

@@ -14,6 +14,25 @@ use crate::changed::Changed;
 pub struct AddDomain {
     /// `example.org`, `*.example.org` or `example.org/shop`.
     pub domain: String,
+    /// Agrees to the terms of Let's Encrypt, and turns automatic certificates on if they are off. That needs an admin.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub agree_tos: bool,
+    /// With `agree_tos`: a contact address for Let's Encrypt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub email: Option<String>,
+}
+
+impl AddDomain {
+    pub fn of(domain: &impl ToString) -> Self {
+        Self { domain: domain.to_string(), agree_tos: false, email: None }
+    }
+}
+
+/// A domain that an app gets once it is ready.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AwaitDomain {
+    pub domain: String,
 }
 
 /// Moves a domain to an app.
@@ -40,6 +59,9 @@ pub struct DomainAdded {
     /// The app had the domain already, so nothing has changed.
     #[serde(default)]
     pub already: bool,
+    /// It gets no certificate until somebody agrees to the authority's terms, and the caller may do that.
+    #[serde(default)]
+    pub awaits_consent: bool,
     /// What its DNS needs.
     #[serde(default)]
     pub records: Option<Vec<super::dns::DnsRecord>>,

@@ -19,4 +19,7 @@ pub struct Balancer {
     pub version: u64,
     /// Where it accepts requests of users.
     pub listen: SocketAddr,
+    /// Where visitors reach it with HTTPS, if they can.
+    #[since(8)]
+    pub https_port: Option<u16>,
 }

@@ -11,7 +11,7 @@ use crate::{Secret, Timestamp, wire};
 pub struct AcmeSettings {
     /// URL of the directory.
     pub directory: String,
-    /// Contact address for the certificate authority.
+    /// Contact address for the certificate authority. From feature level 8 on it may be empty.
     pub email: String,
     /// Root certificate of the directory's own HTTPS server, PEM; `None`: the roots that the controllers' machines trust.
     pub authority: Option<String>,
@@ -62,7 +62,7 @@ pub struct Trouble {
     pub at: Timestamp,
 }
 
-/// A certificate order that is in progress, or failed and will be retried. Host names that need no certificate have none.
+/// A certificate order that is planned, in progress, or has failed. Host names that need no certificate have none.
 #[wire(kind = 57, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrderRow {
@@ -73,6 +73,9 @@ pub struct OrderRow {
     pub begun_at: Timestamp,
     /// The next attempt does not start before this.
     pub next_try: Timestamp,
+    /// When the authority wants the name's certificate renewed (RFC 9773).
+    #[since(8)]
+    pub suggested: Option<Timestamp>,
 }
 
 /// The answer of balancers to an ACME challenge, which proves that the cluster controls a host name.
@@ -101,6 +104,7 @@ pub enum ChallengeKind {
 impl AcmeSettings {
     /// Let's Encrypt, whose certificates all browsers accept.
     pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+    pub const LETS_ENCRYPT_TERMS: &str = "https://letsencrypt.org/repository";
     /// For tests: browsers do not accept its certificates, and its rate limits are high.
     pub const LETS_ENCRYPT_STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
     /// Limit of each text, in bytes: URLs and certificate chains are far shorter.
@@ -123,10 +127,9 @@ impl AcmeSettings {
                 Self::LETS_ENCRYPT
             ));
         }
-        let email = self.email.split_once('@');
-        if !email.is_some_and(|(name, host)| !name.is_empty() && host.contains('.'))
-            || !self.email.bytes().all(|byte| byte.is_ascii_graphic())
-        {
+        let is_address = self.email.split_once('@').is_some_and(|(name, host)| !name.is_empty() && host.contains('.'))
+            && self.email.bytes().all(|byte| byte.is_ascii_graphic());
+        if !is_address && !self.email.is_empty() {
             return Err(format!(
                 "{:?} is not an e-mail address; the certificate authority sends notices to it, so give one like \
                  you@example.org",

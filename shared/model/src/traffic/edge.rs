@@ -1,5 +1,6 @@
 //! The edge table: everything balancers know besides the routes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -65,6 +66,11 @@ pub enum EdgeEntry {
     Dashboard(crate::accounts::DashboardEntry),
     /// Only for balancers of level 6.
     Zone(crate::Zone),
+    /// Plain HTTP is redirected for names with a certificate. Only for balancers of level 8.
+    Https {
+        /// By the default host name of an app: its domain with a certificate.
+        main_hosts: BTreeMap<String, String>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -84,6 +90,7 @@ pub enum EdgeKey {
     Access(AppName),
     Dashboard,
     Zone,
+    Https,
 }
 
 impl EdgeEntry {
@@ -100,6 +107,7 @@ impl EdgeEntry {
             Self::Access { app, .. } => EdgeKey::Access(app.clone()),
             Self::Dashboard(_) => EdgeKey::Dashboard,
             Self::Zone(_) => EdgeKey::Zone,
+            Self::Https { .. } => EdgeKey::Https,
         }
     }
 }

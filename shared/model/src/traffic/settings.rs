@@ -38,7 +38,7 @@ pub struct Traffic {
     pub http2: bool,
     /// Rate limit in requests per second for each client address (IPv6: each /64), with bursts of twice as many; 0: none.
     pub rate: u32,
-    /// Whether plain HTTP is redirected to HTTPS.
+    /// Whether plain HTTP is also redirected for names without a certificate, as a proxy in front has theirs.
     pub https_only: bool,
     /// `max-age` of the `Strict-Transport-Security` header on HTTPS responses, in seconds; 0: no header.
     pub hsts_seconds: u32,
@@ -51,6 +51,9 @@ pub struct Traffic {
     /// Whether text responses are compressed with zstd or gzip for clients that accept it. Left out if false.
     #[since(5)]
     pub compress: bool,
+    /// Whether plain HTTP is served although the name has a certificate. Left out if false.
+    #[since(8)]
+    pub allow_http: bool,
 }
 
 impl Traffic {
@@ -77,11 +80,15 @@ impl Traffic {
     pub fn fields(&self) -> serde_json::Result<serde_json::Value> {
         let mut fields = serde_json::to_value(self)?;
         fields["compress"] = self.compress.into();
+        fields["allow_http"] = self.allow_http.into();
         Ok(fields)
     }
 
     /// Validates the settings. The error is a sentence for the user.
     pub fn check(&self) -> Result<(), String> {
+        if self.allow_http && self.https_only {
+            return Err("allow_http and https_only contradict each other; turn one of them off".to_owned());
+        }
         in_range("hold_ms", self.hold_ms, &Self::HOLD_MS)?;
         in_range("slow_start_ms", self.slow_start_ms, &Self::SLOW_START_MS)?;
         in_range("head_bytes", self.head_bytes, &Self::HEAD_BYTES)?;
@@ -135,6 +142,7 @@ impl Default for Traffic {
             http2: false,
             rate: 0,
             compress: false,
+            allow_http: false,
             https_only: false,
             hsts_seconds: 0,
             maintenance: false,
@@ -156,6 +164,7 @@ mod tests {
             (Traffic { hold_ms: 60_001, ..good.clone() }, "hold_ms is 60001; it must be from 0 to 60000"),
             (Traffic { head_bytes: 10, ..good.clone() }, "head_bytes is 10"),
             (Traffic { first_byte_ms: 0, ..good.clone() }, "first_byte_ms is 0"),
+            (Traffic { allow_http: true, https_only: true, ..good.clone() }, "contradict each other"),
             (Traffic { idle_ms: 1, ..good.clone() }, "idle_ms is 1"),
             (Traffic { retry_statuses: [404].into(), ..good.clone() }, "retry_statuses is 404"),
             (Traffic { error_page: "x".repeat(65_537), ..good }, "error_page has 65537 bytes"),

@@ -39,13 +39,8 @@ impl<'a> Draft<'a> {
         let (outer, outer_unused) = (std::mem::replace(&mut self.file, file), std::mem::take(&mut self.unused));
         let reading = parse(file, self.source.text(file).unwrap_or_default()).and_then(|top| reader(top, self));
         reading.with_context(|| format!("{file} cannot be used"))?;
-        let redirects = self.unused.extract_if(.., |path| path.ends_with(".force_https")).count() > 0;
-        if redirects {
-            self.note(
-                Note::protection,
-                "force_https is not applied; once the app has HTTPS, run `pontoon http set APP https_only=on`",
-            );
-        }
+        // Balancers do that for each name with a certificate.
+        self.unused.retain(|path| !path.ends_with(".force_https"));
         let is_protecting = |path: &String| path.split('.').any(|key| PROTECTING.contains(&key));
         let (protecting, others): (Vec<_>, Vec<_>) =
             std::mem::replace(&mut self.unused, outer_unused).into_iter().partition(is_protecting);

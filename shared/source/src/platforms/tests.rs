@@ -166,7 +166,6 @@ fn fly() {
         [volumes]
         shop-data = { path = "/data", size = "5G" }
 
-        warning: fly.toml: force_https is not applied; once the app has HTTPS, run `pontoon http set APP https_only=on`
         warning: fly.toml: processes get 120 s to stop, which is the limit, and not 300 s
         warning: fly.toml: the service on port 22 is not published; see `pontoon port`
         note: fly.toml: not used: http_service.auto_stop_machines, http_service.checks.request-headers.X-Forwarded-Proto, primary_region, statics

@@ -275,8 +275,8 @@ async fn report(
     );
     if matches!(client.send(call::show_dashboard()).await, Ok(None)) {
         text.push_str(&format!(
-            "\nFor a dashboard at https://pontoon.{base_domain}, with accounts for your team, run `pontoon acme set --email YOU --agree-tos` \
-             and `pontoon dashboard on`."
+            "\nFor a dashboard at https://pontoon.{base_domain}, with accounts for your team, run \
+             `pontoon acme set --agree-tos` and `pontoon dashboard on`."
         ));
     }
     text.extend(dashboard.map(|dashboard| format!("\n\n{dashboard}")));

@@ -2,7 +2,7 @@
 
 use pontoon_api::data::services::ChangeLinks;
 use pontoon_api::dry_run::AppChange;
-use pontoon_api::traffic::edge::{AddDomain, MoveDomain};
+use pontoon_api::traffic::edge::{AddDomain, AwaitDomain, MoveDomain};
 use pontoon_model::{Domain, Link};
 
 use super::app::Pair;
@@ -17,7 +17,7 @@ impl Comparison<'_> {
         let late = new.iter().find(|domain| domain.wildcard().is_none() && self.is_served(domain));
         if let Some(domain) = late.filter(|_| !facts.is_live && pair.gets_release()) {
             let (text, what) = (domain.to_string(), format!("prepare for the domain {domain}"));
-            let awaited = AppChange::AwaitDomain(AddDomain { domain: text.clone() });
+            let awaited = AppChange::AwaitDomain(AwaitDomain { domain: text.clone() });
             self.change(&["domains", &text], Phase::Settings, what, awaited);
         }
         for domain in new {
@@ -51,7 +51,7 @@ impl Comparison<'_> {
             }
             None => {
                 let phase = if self.is_served(domain) { Phase::Domains } else { Phase::Settings };
-                let request = AddDomain { domain: text.clone() };
+                let request = AddDomain::of(&text);
                 self.change(&keys, phase, format!("add the domain {domain}"), AppChange::AddDomain(request));
             }
         }

@@ -16,6 +16,7 @@ const OF_CLUSTER: &[&str] = &[
     "RegisterController SetTiming RegisterPeer SetSources SetOpenPorts LabelHost NoteClone RemoveController",
     "SetBackups AskBackup NoteLatestBackup AskTargetCheck ConfirmRecoveryKit TakeOverBackups NoteFence",
     "ChangeSettings ServeZone NoteZone SetCloudflare NoteDnsFailover RotateEdgeKeys PutCertificate RemoveCertificate",
+    "NoteHttpsPort SuggestRenewal",
     "SetMaintenance SetTemplateSource ChangeSignIn RaiseSerial NoteNewerPlace PutPool ChangePool RemovePool",
 ];
 const OF_APP: &[&str] = &[

@@ -6,7 +6,7 @@ use pontoon_api::App;
 use pontoon_api::query::{AppQuery, DomainQuery};
 use pontoon_api::traffic::edge::{AddDomain, CertificateState, Domain, NamedCertificate};
 use pontoon_api::traffic::ports::{AddPort, Port};
-use pontoon_model::ProcessName;
+use pontoon_model::{AcmeSettings, ProcessName};
 
 use crate::pages::prelude::*;
 
@@ -37,7 +37,11 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         .example("www.example.org")
         .hint("You are then shown the DNS records that it needs.")
         .required();
-    let add = Form::new(Endpoint::AddDomain, Tab::Domains.of(&app), "Add the domain").fields([field]);
+    let is_acme_off = api.send(call::show_acme()).await.if_allowed()?.is_some_and(|acme| !acme.on);
+    let consent = Field::switch("agree_tos", "Get HTTPS from Let's Encrypt, and agree to its terms", false)
+        .hint(format!("They are at {}.", AcmeSettings::LETS_ENCRYPT_TERMS));
+    let fields = [field].into_iter().chain(is_acme_off.then_some(consent));
+    let add = Form::new(Endpoint::AddDomain, Tab::Domains.of(&app), "Add the domain").fields(fields);
     let about = format!("Its default name is {}.", or_dash(row.domains.first()));
     Ok(Page::of_app(&app, Tab::Domains).show(html! {
         (card("Domains").about(&about).action(ui::offer(Endpoint::SetAcme, "/https", "HTTPS settings")).show(html! { (dns) (list(&app, domains)) (add) }))
@@ -46,26 +50,30 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
 }
 
 fn url_of(app: &App, one: &Domain) -> String {
-    let port = app.urls.first().and_then(|url| url.parse::<http::Uri>().ok()?.port_u16());
+    let scheme = if one.certificate.fingerprint.is_some() { "https" } else { "http" };
+    let alike =
+        app.urls.iter().filter_map(|url| url.parse::<http::Uri>().ok()).find(|url| url.scheme_str() == Some(scheme));
+    let port = alike.and_then(|url| url.port_u16());
     let (host, path) = one.domain.split_once('/').unwrap_or((&one.domain, ""));
     match port {
         _ if host.starts_with('*') => one.domain.clone(),
-        Some(port) => format!("http://{host}:{port}/{path}"),
-        None if one.certificate.fingerprint.is_some() => format!("https://{host}/{path}"),
-        None => format!("http://{host}/{path}"),
+        Some(port) => format!("{scheme}://{host}:{port}/{path}"),
+        None => format!("{scheme}://{host}/{path}"),
     }
 }
 
-/// Its first own domain among those of all apps, or else its default address.
+/// Its address with HTTPS, its first own domain among those of all apps, or else its default address.
 pub(super) fn main_address(app: &App, all: &[Domain]) -> Option<String> {
     let own = all.iter().find(|one| one.app == app.name && !one.domain.starts_with('*')).map(|one| url_of(app, one));
-    own.or_else(|| app.urls.first().cloned()).filter(|_| app.scale.contains_key(&ProcessName::web()))
+    let secure = app.urls.first().filter(|url| url.starts_with("https:")).cloned();
+    secure.or(own).or_else(|| app.urls.first().cloned()).filter(|_| app.scale.contains_key(&ProcessName::web()))
 }
 
 /// Its first domains, and its default address.
 pub(super) fn addresses(app: &App, domains: &[Domain]) -> Markup {
     const MOST: usize = 3;
-    let default = app.urls.first().filter(|_| app.live.is_none() || app.scale.contains_key(&ProcessName::web()));
+    let default = app.urls.iter().find(|url| app.domains.iter().any(|host| url.contains(&format!("//{host}"))));
+    let default = default.filter(|_| app.live.is_none() || app.scale.contains_key(&ProcessName::web()));
     let url = |one| url_of(app, one);
     html! {
         @for url in domains.iter().take(MOST).map(url).chain(default.cloned()) { div { (ui::web_link(&url)) } }
@@ -149,12 +157,16 @@ fn port_card(app: &App, ports: &[Port]) -> Markup {
 async fn add(form: Submitted, Path(app): Path<AppName>) -> Answer<Response> {
     let domain = crate::typed::required("domain", form.domain("domain")?)?;
     domain.check_reachable().map_err(|error| Failure::of_field("domain", error))?;
-    let added = form.send(call::add_domain(&app, &AddDomain { domain: domain.to_string() })).await?;
+    let request = AddDomain { agree_tos: form.is_on("agree_tos"), ..AddDomain::of(&domain) };
+    let added = form.send(call::add_domain(&app, &request)).await?;
+    let no_https = added.awaits_consent.then_some("It has no HTTPS until you agree to the terms of Let's Encrypt.");
     let what = if added.already { "The app has this domain already" } else { "Added the domain" };
     let Some(records) = added.records.filter(|records| !records.is_empty()) else {
         return Ok(done(Tab::Domains.of(&app), what)?.into_response());
     };
     let content = html! {
+        (notices(Tone::Warning, no_https))
+        (notices(Tone::Warning, &added.changed.notes))
         p { "Create these records at your DNS provider, then choose Check DNS." }
         (crate::pages::cluster::dns::record_table(&records))
         p.hint { "To see them later, add the domain again." }

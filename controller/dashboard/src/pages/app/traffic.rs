@@ -32,14 +32,15 @@ enum Kind {
 type Setting = (&'static str, Kind, &'static str, &'static str);
 
 const COMMON: [Setting; 6] = [
-    ("https_only", Kind::Switch, "Redirect HTTP to HTTPS", "Each domain then needs a certificate."),
+    ("allow_http", Kind::Switch, "Serve plain HTTP", "Otherwise names with a certificate redirect to HTTPS."),
     ("compress", Kind::Switch, "Compress text responses", ""),
     ("affinity", Kind::Switch, "Keep each browser on one servo", ""),
     ("rate", Kind::Number, "Requests per second and client", "0: no limit."),
     ("body_bytes", Kind::Size, "Largest request body", "As in 10M; 0: no limit."),
     ("first_byte_ms", Kind::Time(1), "Wait for a response", "As in 60s."),
 ];
-const RARE: [Setting; 11] = [
+const RARE: [Setting; 12] = [
+    ("https_only", Kind::Switch, "Also redirect names without a certificate", "For a proxy in front that has theirs."),
     ("hold_ms", Kind::Time(1), "Wait for a ready servo", ""),
     ("idle_ms", Kind::Time(1), "Idle timeout within a body", "0: none."),
     ("slow_start_ms", Kind::Time(1), "Slow start of new servos", "0: none."),

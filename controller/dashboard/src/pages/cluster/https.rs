@@ -84,7 +84,7 @@ fn address_card(dashboard: Option<&Dashboard>, base_domain: &str) -> Markup {
 
 fn acme_card(acme: &Acme) -> Markup {
     let form = Form::new(Endpoint::SetAcme, "/https/acme", if acme.on { "Save" } else { "Turn on HTTPS" }).fields([
-        Field::email("email", "Contact e-mail").maybe(acme.email.as_ref()).required(),
+        Field::email("email", "Contact e-mail").maybe(acme.email.as_ref()),
         Field::switch("agree_tos", "I accept the terms of service of the certificate authority", acme.on).required(),
     ]);
     let form = form.more([
@@ -141,7 +141,7 @@ async fn set_base_domain(form: Submitted) -> Answer<Done> {
 async fn set_acme(form: Submitted) -> Answer<Done> {
     let body = SetAcme {
         directory: form.text("directory"),
-        email: form.get("email")?,
+        email: form.text("email").unwrap_or_default(),
         agree_tos: form.is_on("agree_tos"),
         authority: form.text("root"),
         eab_kid: form.text("eab_kid"),

@@ -68,6 +68,7 @@ fn remedy(problem: &Problem) -> Markup {
             ui::offer(Endpoint::ShowBackups, "/backups", "Open the backups")
         }
         CertificateExpiring => ui::offer(Endpoint::RetryOrders, "/https", "Renew it"),
+        CertificateMissing => ui::offer(Endpoint::RetryOrders, "/https", "Order it again"),
         LogDrainFailing => ui::offer(Endpoint::ListLogDrains, "/log-drains", "Check the drain"),
         WebhookFailing => ui::offer(Endpoint::ListWebhooks, "/alerts", "Check the alert"),
         PoolProviderFailing | PoolCannotProvision => ui::offer(Endpoint::ListPools, "/pools", "Open the pool"),

@@ -61,7 +61,9 @@ impl Entrance {
     pub(super) async fn request(&self, state: &State, app: &AppName) -> Result<(), String> {
         let path = state.live_release(app).and_then(|release| release.health.path.as_deref()).unwrap_or("/");
         let url = format!("http://{}:{}{path}", default_host_of(state, app), self.port);
-        match self.client.get(url).send().await.map(|response| response.status()) {
+        // Otherwise the balancer would send the request on to the app's domain, in whichever site.
+        let request = self.client.get(url).header("x-forwarded-proto", "https");
+        match request.send().await.map(|response| response.status()) {
             Ok(status) if status.is_server_error() => Err(format!("the answer is {status}")),
             Ok(_) => Ok(()),
             // The error has the path, whose query may hold a token.

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::client::with_retry_after;
 use super::failure::Failure;
 use super::order::{Issued, OpenOrder, OrderContext};
-use super::{CHECK_EVERY, MAX_ORDERS, dns, write};
+use super::{CHECK_EVERY, MAX_ORDERS, dns, renewal_info, write};
 use crate::certificate_chain;
 
 /// Time limit of an attempt without a DNS hook. It covers both other methods; each request has its own timeout.
@@ -32,11 +32,12 @@ pub(super) struct Ended {
 /// `open` is the order that the last attempt has left.
 pub(super) async fn run(
     feed: StateFeed,
-    context: OrderContext,
+    mut context: OrderContext,
     account: Account,
     host: String,
     mut open: Option<OpenOrder>,
 ) -> Ended {
+    context.replaces = feed.look(|state| renewal_info::to_replace(state, &host));
     let (result, retry_after) = with_retry_after(get(&feed, &context, &account, &host, &mut open)).await;
     let Err(failure) = result else { return Ended::default() };
     let open = open.take_if(|open| failure.is_temporary() && open.may_succeed());

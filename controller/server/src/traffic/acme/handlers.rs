@@ -24,7 +24,7 @@ pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) 
     Json(Acme {
         on: row.is_some(),
         directory: settings.map(|settings| settings.directory.clone()),
-        email: settings.map(|settings| settings.email.clone()),
+        email: settings.map(|settings| settings.email.clone()).filter(|email| !email.is_empty()),
         private_authority: settings.is_some_and(|settings| settings.authority.is_some()),
         eab_kid: settings.and_then(|settings| settings.external.as_ref()).map(|external| external.kid.clone()),
         except: settings.map(|settings| settings.except.iter().cloned().collect()).unwrap_or_default(),

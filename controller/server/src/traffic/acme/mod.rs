@@ -1,5 +1,5 @@
 //! Orders certificates from an ACME directory: the leader orders one for each host name that needs it, and renews it
-//! after two thirds of its life.
+//! at the time that the authority suggests ([`renewal_info`]), or else after two thirds of its life.
 //!
 //! [`pontoon_core::traffic::certificates`] decides from the state alone which order is due when, so a new leader continues where
 //! the former one stopped and starts unfinished orders again. [`attempt`] records the result of an [`order`], [`dns`] and
@@ -9,11 +9,13 @@
 mod account;
 mod attempt;
 mod client;
+pub(super) mod consent;
 pub(super) mod describe;
 mod dns;
 mod failure;
 pub(crate) mod handlers;
 mod order;
+mod renewal_info;
 #[cfg(test)]
 mod tests;
 
@@ -44,6 +46,7 @@ use failure::Failure;
 use order::{OpenOrder, OrderContext};
 
 pub use dns::DnsHook;
+pub(super) use renewal_info::RenewalInfo;
 
 /// How often it is checked whether an order is due: people wait for the first certificate.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -137,6 +140,7 @@ impl LeaderTerm {
             peers: keeper.peers.clone(),
             sealing: keeper.sealing.clone(),
             dns: keeper.dns.clone(),
+            replaces: None,
         };
         Self {
             feed: keeper.feed.clone(),
@@ -200,6 +204,7 @@ impl LeaderTerm {
                 trouble: state.acme().order(&host).and_then(|order| order.trouble.clone()),
                 begun_at: now,
                 next_try: now.plus(TAKEOVER_AFTER),
+                suggested: None,
             };
             if !self.write(NoteOrder { host: host.clone(), order: Some(started) }).await {
                 return;
@@ -336,18 +341,19 @@ async fn open_or_create(row: &AcmeRow, keys: &SealingKeys) -> Result<(Account, O
     let row = keys.open_acme(row).map_err(|error| Failure::Here { why: error.to_string() })?;
     let settings = &row.settings;
     let builder = Account::builder_with_http(Box::new(AuthorityClient::new(settings)?));
-    let contact = format!("mailto:{}", settings.email);
+    let address = format!("mailto:{}", settings.email);
+    let contact: &[&str] = if settings.email.is_empty() { &[] } else { &[&address] };
     if let Some(known) = &row.account {
         let account = builder.from_credentials(account::credentials(known)?).await?;
         if account::has_contact(known, &settings.email) {
             return Ok((account, None));
         }
-        account.update_contacts(&[&contact]).await?;
+        account.update_contacts(contact).await?;
         let updated = account::store(known.url.clone(), &account::credentials(known)?, &settings.email)?;
         return Ok((account, Some(updated)));
     }
     let external = settings.external.as_ref().map(external_key).transpose()?;
-    let new = NewAccount { contact: &[&contact], terms_of_service_agreed: true, only_return_existing: false };
+    let new = NewAccount { contact, terms_of_service_agreed: true, only_return_existing: false };
     let (account, credentials) = builder.create(&new, settings.directory.clone(), external.as_ref()).await?;
     let made = account::store(account.id().to_owned(), &credentials, &settings.email)?;
     Ok((account, Some(made)))

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use instant_acme::{
-    Account, AuthorizationStatus, ChallengeType, Error as AcmeError, Identifier, NewOrder, Order, OrderStatus, Problem,
-    RetryPolicy,
+    Account, AuthorizationStatus, CertificateIdentifier, ChallengeType, Error as AcmeError, Identifier, NewOrder,
+    Order, OrderStatus, Problem, RetryPolicy,
 };
 use pontoon_core::command::SetChallenge;
 use pontoon_model::{BalancerName, Challenge, ChallengeKind, ControllerId, RouteVersion};
@@ -71,6 +71,8 @@ pub(super) struct OrderContext {
     pub sealing: SealingKeys,
     /// Adds DNS records, if `acme_dns_hook` is configured.
     pub dns: Option<DnsHook>,
+    /// The certificate that the authority has asked to be renewed. Such an order counts against no rate limit.
+    pub(super) replaces: Option<CertificateIdentifier<'static>>,
 }
 
 /// A certificate chain and its key, PEM.
@@ -169,6 +171,17 @@ impl OrderContext {
         open.issue(host).await.map(Ok)
     }
 
+    async fn new_order(&self, account: &Account, host: &str) -> Result<Order, AcmeError> {
+        let names = [Identifier::Dns(host.to_owned())];
+        // The authority refuses this if an earlier order has claimed the certificate, or another account has it.
+        if let Some(former) = &self.replaces
+            && let Ok(order) = account.new_order(&NewOrder::new(&names).replaces(former.clone())).await
+        {
+            return Ok(order);
+        }
+        account.new_order(&NewOrder::new(&names)).await
+    }
+
     /// Places a new order and answers its challenge.
     async fn place(
         &self,
@@ -176,7 +189,7 @@ impl OrderContext {
         account: &Account,
         host: &str,
     ) -> Result<Result<OpenOrder, Unproven>, Failure> {
-        let mut order = account.new_order(&NewOrder::new(&[Identifier::Dns(host.to_owned())])).await?;
+        let mut order = self.new_order(account, host).await?;
         let (mut was_proven, mut records) = (true, Vec::new());
         let mut authorizations = order.authorizations();
         while let Some(authorization) = authorizations.next().await {
