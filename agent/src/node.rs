@@ -210,7 +210,8 @@ async fn run_on(
     let listen = ListenSettings { listen_ip: config.listen_ip, ports: config.ports.clone() };
     let (silent, silence) = watch::channel(false);
     let (observed, observations) = watch::channel(BTreeMap::new());
-    let outputs = Outputs { board, builds: wanted_builds, needed, silent, observed };
+    let observers = crate::observability::observer::Observers::default();
+    let outputs = Outputs { board, builds: wanted_builds, needed, silent, observed, observers: observers.clone() };
     let kept_logs = KeptLogs::new(folders.kept_logs.clone());
     // The other parts stop after the reconciler, so that the controllers still get its last reports.
     let parts_end = CancellationToken::new();
@@ -319,6 +320,7 @@ async fn run_on(
         usage: measured,
         members: members.subscribe(),
         tunnels,
+        observers,
         logs: LogReader {
             runtime: Arc::clone(&runtime),
             board: board_feed,

@@ -13,7 +13,8 @@ use pontoon_model::{
     Architecture, Assignment, BuildId, HostClone, HostFacts, HostName, ServoId, ServoReport, ServoSpec,
 };
 use pontoon_proto::{
-    AgentDirective, AgentHello, AgentMessage, BuildReport, Heartbeat, HostUsage, KnownControllers, legacy, session,
+    AgentDirective, AgentHello, AgentMessage, BuildReport, Heartbeat, HostUsage, KnownControllers, Purpose,
+    TunnelRequest, legacy, session,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
@@ -28,8 +29,9 @@ use crate::data::replication::Reports;
 use crate::host::machine::Machine;
 use crate::machines::instance::Instance;
 use crate::observability::logs::LogReader;
+use crate::observability::observer::Observers;
 use crate::traffic::firewall::{FirewallReport, Sources};
-use crate::tunnels::Tunnels;
+use crate::tunnels::{self, Tunnels};
 
 /// Interval of heartbeats: a third of the time after which a host is suspect.
 const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -80,6 +82,7 @@ pub(crate) struct Session {
     pub(crate) logs: LogReader,
     /// `None` unless the agent runs as root and uses Docker.
     pub(crate) tunnels: Option<Tunnels>,
+    pub(crate) observers: Observers,
     /// The addresses of balancers, for the firewall.
     pub(crate) sources: watch::Sender<Sources>,
     pub(crate) firewall: watch::Receiver<FirewallReport>,
@@ -366,8 +369,19 @@ impl Open<'_> {
                 // It outlives this session: its client may come back through another controller.
                 pontoon_kit::spawn(self.terminals.clone().connect(self.client()?, stream, request));
             }
+            AgentDirective::TunnelWanted {
+                stream,
+                request: TunnelRequest { purpose: Purpose::Inspect(servo), .. },
+            } => {
+                let observers = self.session.observers.clone();
+                let serve = move |tunnel| async move { observers.serve(servo, tunnel).await };
+                pontoon_kit::spawn(tunnels::call_back(self.client()?, stream, serve));
+            }
             AgentDirective::TunnelWanted { stream, request } => {
-                pontoon_kit::spawn(self.session.tunnels.clone()?.call_back(self.client()?, stream, request.purpose));
+                let all = self.session.tunnels.clone()?;
+                pontoon_kit::spawn(tunnels::call_back(self.client()?, stream, |tunnel| {
+                    all.serve(request.purpose, tunnel)
+                }));
             }
             AgentDirective::Internal(table) => self.session.tunnels.as_ref()?.internal.set_table(table),
             AgentDirective::Trust(now) => {

@@ -16,15 +16,19 @@ pub(crate) struct Tunnels {
     pub(crate) upgrader: Upgrader,
 }
 
-impl Tunnels {
-    /// Calls the controller that has asked for a tunnel, and serves it over this call.
-    pub(crate) async fn call_back(self, mut client: Client, stream: u64, purpose: Purpose) {
-        match Tunnel::call(TunnelPart::Callback { stream }, |parts| client.tunnel(parts)).await {
-            Ok(tunnel) => self.serve(purpose, tunnel).await,
-            Err(status) => tracing::debug!(why = status.message(), "the caller of a tunnel has disconnected"),
-        }
+/// Calls the controller that has asked for a tunnel, and serves it over this call.
+pub(crate) async fn call_back<F: Future<Output = ()>>(
+    mut client: Client,
+    stream: u64,
+    serve: impl FnOnce(Tunnel) -> F,
+) {
+    match Tunnel::call(TunnelPart::Callback { stream }, |parts| client.tunnel(parts)).await {
+        Ok(tunnel) => serve(tunnel).await,
+        Err(status) => tracing::debug!(why = status.message(), "the caller of a tunnel has disconnected"),
     }
+}
 
+impl Tunnels {
     pub(crate) async fn serve(self, purpose: Purpose, tunnel: Tunnel) {
         match purpose {
             Purpose::Connect { from, servo, port, member } => {
@@ -36,6 +40,7 @@ impl Tunnels {
             Purpose::Transfer(transfer) => self.volumes.serve(transfer, tunnel).await,
             Purpose::Upgrade(step) => self.upgrader.serve(step, tunnel).await,
             Purpose::Dump(order) => self.volumes.serve_dump(order, tunnel).await,
+            Purpose::Inspect(_) => tunnel.close(Err(std::io::Error::other("only controllers inspect servos"))).await,
             Purpose::GrantLeases { app } => self.volumes.renew_with_leader(&app, tunnel).await,
             Purpose::AskLease { from, folders } => self.volumes.grant_lease(from, folders, tunnel).await,
         }

@@ -50,9 +50,10 @@ impl Reporter {
         // Most routes of a large cluster have no requests.
         for route in table.awake().iter().filter(|route| route.statistics().requests() > 0) {
             sums.entry(route.app.name.clone()).or_default().add(route);
+            sums.extend(of_new_release(route).map(|(name, total)| (name, Sum { total, ..Sum::default() })));
         }
-        for (name, counts) in of_releases(table) {
-            sums.entry(name).or_default().total.add(&counts);
+        for (name, total) in of_releases(table) {
+            sums.insert(name, Sum { total, ..Sum::default() });
         }
         self.reported.retain(|app, _| sums.contains_key(app));
         let mut apps: Vec<(RequestCounts, AppReport)> = Vec::new();
@@ -85,6 +86,13 @@ impl Reporter {
     pub(crate) fn mark_reported(&mut self, totals: Vec<(AppName, RequestCounts)>) {
         self.reported.extend(totals);
     }
+}
+
+/// What a release has answered since it went live, under its label as in [`of_releases`].
+fn of_new_release(route: &Route) -> Option<(AppName, RequestCounts)> {
+    let statuses = route.answers_of_new_release().filter(|statuses| *statuses != [0; 5])?;
+    let name = side_release::label(&route.app.name, route.release()?).parse().ok()?;
+    Some((name, RequestCounts { requests: statuses.iter().sum(), statuses, ..RequestCounts::default() }))
 }
 
 /// What each of two releases has answered, while an app's requests are split between them. Each is reported like an app, under the

@@ -91,9 +91,9 @@ impl Shop {
 
 #[test]
 fn an_app_that_is_live_but_broken_has_findings_and_keeps_its_database_file() -> Result<()> {
-    let files = [("index.html", "<script src=/a.js></script><a href=//localhost:3000>"), ("dump.sql", "rows")];
+    let files = [("index.html", "<script src=/a.js></script><a href=//localhost:3000>"), ("config.ini", "a = 1")];
     let Some(shop) = Shop::deploy(&files)? else { return Ok(()) };
-    for id in shop.until_found("file_exposed:/dump.sql local_url assets_fail")?.keys() {
+    for id in shop.until_found("file_exposed:/config.ini local_url assets_fail")?.keys() {
         shop.run(&format!("finding dismiss {id}"))?;
     }
     ensure!(shop.run("finding dismiss page_fails").is_err());

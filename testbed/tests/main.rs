@@ -53,3 +53,4 @@ mod torture;
 mod traffic;
 mod upgrade;
 mod volumes;
+mod worse_releases;

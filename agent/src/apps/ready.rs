@@ -46,6 +46,9 @@ const UNHEALTHY_AFTER: Duration = Duration::from_secs(60);
 const WITHOUT_ANSWER: &str = ". A server whose workers fail or hang does that, and its output says why. An app that \
                               does not speak HTTP needs `pontoon settings set health=tcp`";
 
+const OF_IMAGE: &str = ". That is the HEALTHCHECK of its image. `pontoon settings set health=/PATH` replaces it, and \
+                        `pontoon deploy --force` leaves it out";
+
 /// How to check a servo.
 #[derive(Debug, Clone)]
 pub struct Check {
@@ -57,6 +60,8 @@ pub struct Check {
     pub host: Option<String>,
     /// Replaces the other checks.
     pub command: Option<HealthCommand>,
+    /// The `HEALTHCHECK` of its image. It runs once the others have passed.
+    pub of_image: Option<HealthCommand>,
 }
 
 /// `[health] command`
@@ -121,6 +126,7 @@ impl Check {
                 // An app that refuses its host name is not still starting.
                 Health::Good | Health::ServerError(400) => return health,
                 error if waited >= timeout => return error,
+                Health::Bad(_, None) if self.of_image.is_some() => tokio::time::sleep(SLOW_INTERVAL).await,
                 _ if self.command.is_some() => tokio::time::sleep(COMMAND_INTERVAL).await,
                 _ => tokio::time::sleep(if waited < FAST_PHASE { FAST_INTERVAL } else { SLOW_INTERVAL }).await,
             }
@@ -137,7 +143,12 @@ impl Check {
             return command.run().await;
         }
         let Some(stream) = self.connect().await else { return Health::NotListening };
-        self.request(stream, page_timeout).await
+        let health = self.request(stream, page_timeout).await;
+        let (Health::Good, Some(command)) = (&health, &self.of_image) else { return health };
+        match command.run().await {
+            Health::Bad(why, status) => Health::Bad(format!("{why}{OF_IMAGE}"), status),
+            good => good,
+        }
     }
 
     async fn request(&self, stream: TcpStream, page_timeout: Duration) -> Health {
@@ -300,7 +311,7 @@ mod tests {
     }
 
     fn connect_only(address: SocketAddr) -> Check {
-        Check { address, path: None, host: None, command: None }
+        Check { address, path: None, host: None, command: None, of_image: None }
     }
 
     fn root(address: SocketAddr) -> Check {

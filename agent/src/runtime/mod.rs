@@ -3,6 +3,7 @@
 pub mod docker;
 pub(crate) mod exec;
 pub mod fake;
+mod last_lines;
 pub(crate) mod lease;
 pub(crate) mod listeners;
 pub mod origin;
@@ -12,6 +13,7 @@ pub(crate) mod set_aside;
 mod shell;
 pub mod written;
 
+pub(crate) use last_lines::last_lines;
 pub use own_network::{Openings, OwnNetwork};
 
 use std::net::{IpAddr, SocketAddr};

@@ -1,8 +1,8 @@
 //! A host name, the servos behind it, and the state of its requests.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::{ArcSwapOption, Guard};
 use pontoon_model::{ReleaseNumber, RouteServo};
@@ -28,10 +28,16 @@ pub struct Route {
     state: OnceLock<Box<RouteState>>,
 }
 
+/// When a route's release has last changed, and [`Route::answers_of_servos`] of then.
+type Switch = (Instant, [u64; 5]);
+
 /// The part of a route that exists only once it was used.
 #[derive(Debug, Default)]
 struct RouteState {
     statistics: Statistics,
+    /// The server errors among them that are the balancer's own pages.
+    own_errors: AtomicU64,
+    switch: Mutex<Option<Box<Switch>>>,
     /// The servos as requests need them; none while the route is asleep. Written only by the updater.
     target: ArcSwapOption<Target>,
     /// Number of requests that wait for a servo.
@@ -43,6 +49,8 @@ struct RouteState {
 /// Most requests that may wait on one route; others are refused at once. Each holds its connection and the beginning of
 /// its body.
 const MAX_WAITING: u32 = 1_000;
+/// The limit of `[deploy] watch`.
+const LONGEST_WATCH: Duration = Duration::from_mins(15);
 
 impl Route {
     pub(super) fn new(host: &str, app: Arc<App>, packed: Packed) -> Self {
@@ -62,7 +70,24 @@ impl Route {
     pub(crate) fn answered(&self, status: u16, after: Duration, by_servo: bool) {
         if by_servo || self.release().is_some() {
             self.statistics().answered(status, after);
+            if !by_servo && status >= 500 {
+                self.state().own_errors.fetch_add(1, Ordering::Relaxed);
+            }
         }
+    }
+
+    /// By the first digit of their status, from 1. The balancer's redirects and refusals are among them.
+    fn answers_of_servos(&self) -> [u64; 5] {
+        let mut answers = self.statistics().answers();
+        answers[4] = answers[4].saturating_sub(self.state().own_errors.load(Ordering::Relaxed));
+        answers
+    }
+
+    /// The same since its release has changed, for as long as a new release may be watched.
+    pub(crate) fn answers_of_new_release(&self) -> Option<[u64; 5]> {
+        let (at, before) = **self.state.get()?.switch.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?;
+        let now = self.answers_of_servos();
+        (at.elapsed() < LONGEST_WATCH).then(|| std::array::from_fn(|class| now[class].saturating_sub(before[class])))
     }
 
     /// The current servos; none while the route is asleep.
@@ -84,6 +109,10 @@ impl Route {
     }
 
     pub(super) fn set_packed(&self, packed: Packed) {
+        if self.release().is_some_and(|before| Some(before) != packed.release()) {
+            let switch = Box::new((Instant::now(), self.answers_of_servos()));
+            *self.state().switch.lock().unwrap_or_else(PoisonError::into_inner) = Some(switch);
+        }
         *self.packed.lock().unwrap_or_else(PoisonError::into_inner) = packed;
     }
 

@@ -638,6 +638,11 @@ fn rows_of_adoption(text: &mut Samples, deployment: &Deployment) {
     let mut store = store_settings();
     store.deploy.iter_mut().for_each(|deploy| deploy.settings.adopted = adopted.clone().into());
     row(text, "ReleaseSettings.adopted", &store);
+    let mut store = store_settings();
+    for deploy in store.deploy.iter_mut() {
+        (deploy.settings.is_forced, deploy.settings.image_check) = (true, Some("probe".into()));
+    }
+    row(text, "ReleaseSettings.is_forced", &store);
     let check = Some(FileCheck { deployment: Some(DeploymentId(3)), at, has_data: true });
     let files = AppFiles { last: [(ProcessName::web(), (ServoId(2), name("a")))].into(), check, is_restarting: true };
     let mount = VolumeSettings { path: "/uploads".into(), size: None };

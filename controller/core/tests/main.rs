@@ -8,6 +8,7 @@ mod base_images;
 mod built_in;
 mod certificates;
 mod common;
+mod comparison;
 mod data;
 mod data_folders;
 mod destroyed_apps;

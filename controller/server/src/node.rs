@@ -367,7 +367,7 @@ impl Parts {
         let (downloads, repositories) = (Downloads::new(&self.config.source_networks), self.repositories.clone());
         runner.add(crate::git_sync::GitSync { api: api.clone(), downloads, repositories });
         runner.add(crate::projects::disk::DiskMeter(api.clone()));
-        observability::add_leader_tasks(runner, api);
+        observability::add_leader_tasks(runner, api, self.memory.clone());
     }
 
     /// The tasks that followers run, too.

@@ -21,7 +21,7 @@ parameters! {
     DeployProjectQuery DestroyProjectQuery ImportQuery OperationsQuery RemoveUserQuery SnapshotQuery TemplateQuery UpgradeQuery
     AppQuery AuditQuery BackupQuery BalanceQuery ConsistencyQuery DomainQuery EventQuery GitServiceQuery HistoryQuery ListQuery
     LogFilter LogQuery OutputQuery ProgramQuery PullQuery RemoveControllerQuery RoutesQuery TailQuery UploadQuery
-    InspectQuery
+    InspectQuery RetryQuery
 }
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
@@ -131,6 +131,13 @@ pub struct UploadQuery {
     pub dry_run: bool,
     /// If the app has never been built, also propose what it needs.
     pub plan: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct RetryQuery {
+    /// The release goes live, and stays, even if it is worse than the live one.
+    pub force: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

@@ -316,6 +316,8 @@ fn level_5(text: &mut String) {
     let adopting = ServoSpec { files_are_adopted: true, disposable: vec!["/app/thumbs".into()], ..self::servo() };
     let adopting = assignment(adopting, build_spec(), 8);
     message(text, "AgentDirective::Assignment with adoption", &AgentDirective::Assignment(adopting));
+    let checked = assignment(ServoSpec { image_check: Some("check".into()), ..self::servo() }, build_spec(), 8);
+    message(text, "AgentDirective::Assignment with an image's check", &AgentDirective::Assignment(checked));
     replicated_services(text);
 }
 
@@ -647,7 +649,9 @@ fn copies_of_volumes(text: &mut String) {
         DumpOrder { app: app(), servo: ServoId(3), database: pontoon_model::Database::Postgres, folder: folder() };
     let of_level_6 =
         [Purpose::Upgrade(pontoon_model::UpgradeStep::Try { previous: true, seconds: 9 }), Purpose::Dump(dump)];
-    for purpose in transfers.map(Purpose::Transfer).chain(leases).chain(of_level_6) {
+    for purpose in
+        transfers.map(Purpose::Transfer).chain(leases).chain(of_level_6).chain([Purpose::Inspect(ServoId(3))])
+    {
         message(text, "TunnelPart::Request", &TunnelPart::Request(TunnelRequest { host: name("a"), purpose }));
     }
 

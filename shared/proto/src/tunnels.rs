@@ -87,6 +87,8 @@ pub enum Purpose {
     Upgrade(pontoon_model::UpgradeStep),
     /// Dumps a servo's database into a folder, tests that, and answers with a [`pontoon_model::Dump`] as JSON. Needs feature level 6.
     Dump(DumpOrder),
+    /// Answers with an [`crate::observed::Inspection`] as JSON. Needs feature level 8, but no root.
+    Inspect(ServoId),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

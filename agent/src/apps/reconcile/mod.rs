@@ -119,6 +119,7 @@ pub(crate) struct Outputs {
     /// Whether the runtime does not answer.
     pub(crate) silent: watch::Sender<bool>,
     pub(crate) observed: watch::Sender<crate::observability::observer::Observations>,
+    pub(crate) observers: crate::observability::observer::Observers,
 }
 
 pub(crate) struct Reconciler {

@@ -39,7 +39,7 @@ impl Reconciler {
             }
             let (sender, status) = watch::channel(now.clone());
             let (runtime, all) = (Arc::clone(&self.tasks.runtime), self.outputs.observed.clone());
-            pontoon_kit::spawn(Observer { runtime, spec: spec.clone(), address: track.address, status, all }.run());
+            self.outputs.observers.start(Observer { runtime, spec: spec.clone(), address: track.address, status, all });
             track.observing =
                 Some(Observing { status: sender, attempt, keeps_files_for, disposable: spec.disposable.clone() });
         }

@@ -14,7 +14,7 @@ use crate::apps::not_listening;
 use crate::apps::ready::{Check, Health, Trend};
 use crate::bundles::blobs::Blobs;
 use crate::observability::kept_logs::KeptLogs;
-use crate::runtime::Runtime;
+use crate::runtime::{Runtime, last_lines};
 use crate::traffic::internal::InFlight;
 
 /// After this time a servo that is still not ready gives up its slot: it is probably waiting for something else than
@@ -27,10 +27,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const STOPS_AT_ONCE: usize = 32;
 /// The reconciler repeats a stop as soon as it learns that it has failed, and while Docker is down each fails at once.
 const STOP_RETRY: Duration = Duration::from_secs(1);
-/// How long a report may wait for the last lines of output.
-const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
-/// How far before its last lines the cause of an exit is looked for.
-const SEARCHED_LINES: u32 = 200;
 /// How long a report may wait for the addresses that a servo listens on.
 const LISTENERS_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -205,16 +201,5 @@ impl Tasks {
             let last_lines = last_lines(&*runtime, servo).await;
             Note::ExitDetails { servo, attempt, exit: Exit { last_lines, ..exit } }
         });
-    }
-}
-
-/// The last lines of a servo's output; empty if they cannot be read in time.
-async fn last_lines(runtime: &dyn Runtime, servo: ServoId) -> Vec<String> {
-    use futures_util::StreamExt;
-    let lines = runtime.logs(servo, Some(SEARCHED_LINES), None, false);
-    let lines = lines.filter_map(|line| std::future::ready(line.ok())).collect::<Vec<_>>();
-    match tokio::time::timeout(LAST_LINES_TIMEOUT, lines).await {
-        Ok(lines) => crate::host::lines::last_with_cause(lines),
-        Err(_) => Vec::new(),
     }
 }

@@ -75,12 +75,13 @@ impl Reconciler {
         let found = found.iter().find(|found| found.servo == servo)?;
         let spec = self.spec(servo);
         let listens = spec.map_or(found.published.is_some(), |spec| spec.listens);
-        let line = spec.and_then(|spec| spec.health_command.clone());
-        let command = line.map(|line| HealthCommand { runtime: self.tasks.runtime.clone(), servo, line });
+        let in_servo = |line| HealthCommand { runtime: self.tasks.runtime.clone(), servo, line };
+        let command = spec.and_then(|spec| spec.health_command.clone()).map(in_servo);
+        let of_image = spec.and_then(|spec| spec.image_check.clone()).map(in_servo);
         let address = found.probe.filter(|_| listens || command.is_some())?;
         let path = spec.and_then(|spec| spec.health.path.clone());
         let host = spec.and_then(|spec| spec.check_host.clone());
-        Some(Check { address, path, host, command })
+        Some(Check { address, path, host, command, of_image })
     }
 
     pub(super) fn wait_until_ready(&mut self, found: &Found, slot: Option<StartSlot>) {

@@ -11,7 +11,11 @@ use crate::host::folder::Folder;
 use crate::runtime::Insides;
 use crate::runtime::written::{has_ending, is_database, is_one_of};
 
+/// The variable in which an app lists the private files that it serves on purpose.
+pub(super) const DOWNLOADS: &str = "SERVE_DOWNLOADS";
 const DUMP_ENDINGS: &str = "bak dump sql";
+/// SQL files with these names have no rows of users.
+const SCHEMA_NAMES: &str = "init migrate migration schema";
 const SECRET_ENDINGS: &str = "env key p12 pfx";
 const SECRET_NAMES: &str = ".env .env.local .env.production .htpasswd .npmrc credentials.json id_rsa secrets.json";
 /// Files with these endings are settings if they have one of these names. Pages often load JSON on purpose.
@@ -28,10 +32,12 @@ const MOST_REQUESTS: usize = 12;
 /// How much of a file is compared.
 const COMPARED: usize = 1_024;
 
-pub(super) async fn probe(visitor: &Visitor<'_>, insides: &Insides) -> Vec<Symptom> {
+/// `downloads` is the value of [`DOWNLOADS`].
+pub(super) async fn probe(visitor: &Visitor<'_>, insides: &Insides, downloads: &str) -> Vec<Symptom> {
     let Some(process) = insides.process.clone() else { return Vec::new() };
     let search = move || Folder::open(process.join("cwd")).map(|source| candidates(&source)).unwrap_or_default();
-    let candidates = pontoon_kit::spawn_blocking(search).await.unwrap_or_default();
+    let mut candidates = pontoon_kit::spawn_blocking(search).await.unwrap_or_default();
+    candidates.retain(|(path, _)| !downloads.split_whitespace().any(|one| Path::new("/").join(path).starts_with(one)));
     let checks = Vec::from_iter(candidates.iter().map(|(path, start)| check(visitor, path, start)));
     join_all(checks).await.into_iter().flatten().collect()
 }
@@ -65,14 +71,24 @@ fn candidates(source: &Folder) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 fn is_private(path: &Path) -> bool {
-    let path = if has_ending(path, "gz zip") { &path.with_extension("") } else { path };
+    let path = &unpacked(path);
     let is_settings =
         has_ending(path, SETTINGS_ENDINGS) && path.file_stem().is_some_and(|stem| is_one_of(stem, SETTINGS_NAMES));
-    let is_secret =
-        has_ending(path, SECRET_ENDINGS) || path.file_name().is_some_and(|name| is_one_of(name, SECRET_NAMES));
-    let is_schema = has_ending(path, "sql") && path.iter().any(|name| name == "install");
+    is_settings || is_secret(path)
+}
+
+/// Whether it is a key, a dump or a database. Some settings are meant to be public.
+pub(super) fn is_secret(path: &Path) -> bool {
+    let path = &unpacked(path);
+    let is_key = has_ending(path, SECRET_ENDINGS) || path.file_name().is_some_and(|name| is_one_of(name, SECRET_NAMES));
+    let is_named_schema = path.file_stem().is_some_and(|stem| is_one_of(stem, SCHEMA_NAMES));
+    let is_schema = has_ending(path, "sql") && (is_named_schema || path.iter().any(|name| name == "install"));
     let is_dump = has_ending(path, DUMP_ENDINGS) && !is_schema;
-    is_settings || is_secret || is_dump || (is_database(path) && !path.ends_with("Thumbs.db"))
+    is_key || is_dump || (is_database(path) && !path.ends_with("Thumbs.db"))
+}
+
+fn unpacked(path: &Path) -> PathBuf {
+    if has_ending(path, "gz zip") { path.with_extension("") } else { path.to_owned() }
 }
 
 #[cfg(test)]
@@ -86,15 +102,20 @@ mod tests {
         let process = folder_with("cwd/.env=key cwd/public/old/shop.sql.gz=rows cwd/.env.example=page cwd/a.css=page");
         let (address, _) = serve(&[("GET /old/shop.sql.gz", "200 X||rows"), ("", "200 X||page")]).await;
         let insides = Insides { process: Some(process.path().into()), ..Insides::default() };
-        let found = probe(&Visitor::new(address, "shop"), &insides).await;
+        let found = probe(&Visitor::new(address, "shop"), &insides, "/old/shop.sql").await;
         assert_eq!(found, [Symptom::FileExposed { path: "/old/shop.sql.gz".into() }]);
+        assert_eq!(probe(&Visitor::new(address, "shop"), &insides, "/a.db /old/").await, []);
     }
 
     #[test]
     fn neither_the_system_nor_the_schema_of_an_installer_is_private() {
-        for (files, expected) in
-            [("usr/a.db", 1), ("usr/a.db proc/1", 0), ("install/schema.sql", 0), ("install/.env", 1)]
-        {
+        for (files, expected) in [
+            ("usr/a.db", 1),
+            ("usr/a.db proc/1", 0),
+            ("install/schema.sql", 0),
+            ("install/.env", 1),
+            ("migrate.sql", 0),
+        ] {
             assert_eq!(candidates(&Folder::open(folder_with(files).path()).unwrap()).len(), expected, "{files}");
         }
     }

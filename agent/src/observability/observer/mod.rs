@@ -3,6 +3,7 @@
 mod connections;
 mod exposed;
 mod html;
+mod inspection;
 mod output;
 mod page;
 mod visitor;
@@ -25,6 +26,7 @@ use crate::runtime::set_aside::listed;
 use crate::runtime::written::Extent;
 use crate::runtime::{Insides, Runtime};
 use connections::Connections;
+pub(crate) use inspection::Observers;
 use output::Output;
 pub(crate) use page::is_installer;
 use visitor::Visitor;
@@ -67,7 +69,7 @@ struct Visit {
 }
 
 impl Observer {
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self: Arc<Self>) {
         let (mut status, mut last) = (self.status.clone(), Observed::default());
         tokio::select! {
             () = self.observe(&mut last) => {}
@@ -158,6 +160,10 @@ impl Observer {
         self.spec.health.path.is_none() && self.spec.health_command.is_none()
     }
 
+    fn downloads(&self) -> &str {
+        self.spec.env.get(exposed::DOWNLOADS).map_or("", String::as_str)
+    }
+
     /// With 502 and 503, apps say that they are still starting.
     async fn failing_page(&self) -> Option<Symptom> {
         if !self.expects_page() {
@@ -213,7 +219,8 @@ impl Observer {
         if let (Some(address), Some(host)) = (self.address, &self.spec.check_host) {
             let visitor = Visitor::new(address, host);
             let expects_page = self.expects_page();
-            let (page, files) = tokio::join!(page::visit(&visitor, expects_page), exposed::probe(&visitor, insides));
+            let files = exposed::probe(&visitor, insides, self.downloads());
+            let (page, files) = tokio::join!(page::visit(&visitor, expects_page), files);
             symptoms.extend(page.into_iter().chain(files));
             symptoms.extend(page::visit_with_http(&visitor).await);
         }

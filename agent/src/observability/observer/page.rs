@@ -19,32 +19,57 @@ const MOST_NAMED: usize = 3;
 const ERROR_PAGE_BYTES: usize = 4 * 1024;
 const PAGE_BYTES: usize = 256 * 1024;
 
+/// Which statuses of the first page are a failure, besides a server error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Expected {
+    Nothing,
+    /// An API need not have that page.
+    PageOrApi,
+    Page,
+}
+
+/// Where the way from `/` ends.
+pub(super) enum Landing {
+    NoAnswer,
+    Failure(Symptom),
+    Html { url: Url, page: String, cookies: String },
+    Other,
+}
+
 /// Without `expects_page`, only a server error at `/` counts.
 pub(super) async fn visit(visitor: &Visitor<'_>, expects_page: bool) -> Vec<Symptom> {
-    let Some(mut url) = visitor.home() else { return Vec::new() };
+    match land(visitor, if expects_page { Expected::PageOrApi } else { Expected::Nothing }).await {
+        Landing::Failure(symptom) => vec![symptom],
+        Landing::Html { url, page, cookies } => check_content(visitor, url, &page, &cookies).await,
+        Landing::NoAnswer | Landing::Other => Vec::new(),
+    }
+}
+
+pub(super) async fn land(visitor: &Visitor<'_>, expected: Expected) -> Landing {
+    let Some(mut url) = visitor.home() else { return Landing::NoAnswer };
     let mut jar = BTreeMap::new();
     let header = |jar: &BTreeMap<String, String>| Vec::from_iter(jar.values().cloned()).join("; ");
     for _ in 0..=MOST_REDIRECTS {
         let get = Get { url: &url, accept: "text/html,*/*;q=0.8", cookies: &header(&jar), kept: PAGE_BYTES };
-        let Some(response) = visitor.get(get).await else { return Vec::new() };
+        let Some(response) = visitor.get(get).await else { return Landing::NoAnswer };
         let set = response.headers().get_all(SET_COOKIE).iter().filter_map(|one| one.to_str().ok()?.split(';').next());
         jar.extend(set.filter_map(|pair| Some((pair.split_once('=')?.0.to_owned(), pair.to_owned()))));
-        if is_failure(&response, expects_page) {
-            return vec![Symptom::PageFails { path: path_of(&url), status: response.status().as_u16() }];
+        if is_failure(&response, expected) {
+            return Landing::Failure(Symptom::PageFails { path: path_of(&url), status: response.status().as_u16() });
         }
         if response.status().is_success() && content_type(&response).contains("html") {
-            return check_content(visitor, url, &String::from_utf8_lossy(response.body()), &header(&jar)).await;
+            return Landing::Html { url, page: String::from_utf8_lossy(response.body()).into(), cookies: header(&jar) };
         }
         match response.headers().get(LOCATION).and_then(|location| url.join(location.to_str().ok()?).ok()) {
-            Some(next) if is_local(visitor, &next) => return vec![Symptom::LocalUrl { url: shown(&next) }],
-            Some(next) if is_installer(next.path()) => return Vec::new(),
+            Some(next) if is_local(visitor, &next) => return Landing::Failure(Symptom::LocalUrl { url: shown(&next) }),
+            Some(next) if is_installer(next.path()) => return Landing::Other,
             Some(next) if response.status().is_redirection() && is_own(visitor, &next) => url = next,
-            _ => return Vec::new(),
+            _ => return Landing::Other,
         }
         // As the balancer's own redirect would.
         let _ = url.set_scheme("https");
     }
-    vec![Symptom::RedirectLoop { path: path_of(&url) }]
+    Landing::Failure(Symptom::RedirectLoop { path: path_of(&url) })
 }
 
 pub(super) async fn visit_with_http(visitor: &Visitor<'_>) -> Option<Symptom> {
@@ -60,14 +85,15 @@ pub(crate) fn is_installer(path: &str) -> bool {
     path.split(['/', '.', '-', '?']).any(|word| names.iter().any(|name| word.eq_ignore_ascii_case(name)))
 }
 
-fn is_failure(response: &Response<Vec<u8>>, expects_page: bool) -> bool {
+fn is_failure(response: &Response<Vec<u8>>, expected: Expected) -> bool {
     let wants_upgrade = [UPGRADE, SEC_WEBSOCKET_VERSION].iter().any(|name| response.headers().contains_key(name));
     let is_api = wants_upgrade || content_type(response).contains("json");
     let asks_for_password = response.body().windows(8).any(|word| word.eq_ignore_ascii_case(b"password"));
     match response.status().as_u16() {
         200 => response.body().len() < ERROR_PAGE_BYTES && shows_fatal_error(response.body()),
-        400 | 404 => expects_page && !is_api,
-        403 => expects_page && !is_api && !asks_for_password,
+        400 | 404 if expected == Expected::Page => !wants_upgrade,
+        400 | 404 => expected != Expected::Nothing && !is_api,
+        403 => expected != Expected::Nothing && !is_api && !asks_for_password,
         status => status >= 500,
     }
 }

@@ -36,6 +36,7 @@ impl Local {
             || args.canary.is_some()
             || args.version.is_some()
             || args.watch
+            || args.force
             || !args.set.is_empty()
             || args.manifest.is_some()
         {

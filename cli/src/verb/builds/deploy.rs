@@ -93,6 +93,9 @@ pub struct DeployArgs {
     /// pontoon.toml)
     #[arg(long, conflicts_with = "beside")]
     pub watch: bool,
+    /// Deploy the release even if it is worse than the live one, or serves private files
+    #[arg(long, conflicts_with = "dry_run")]
+    pub force: bool,
     /// For a compose file: restart all services with the newest images of their tags, such as latest
     #[arg(long)]
     pub pull: bool,
@@ -135,6 +138,7 @@ impl DeployArgs {
             with: Vec::new(),
             servos: None,
             watch: false,
+            force: false,
             pull: false,
             dry_run: false,
             verbose: false,
@@ -288,6 +292,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         canary: args.canary.as_ref().and_then(CanaryShare::plan),
         preview: args.preview_settings(),
         commit: args.commit.clone(),
+        force: args.force,
     };
     let rolling_out = async {
         let build = client.send(call::start_build(&app, &wanted)).await?;

@@ -1,7 +1,7 @@
 //! `pontoon deploy --retry`: deploys the source of a failed deploy again, without an upload.
 
 use anyhow::{anyhow, bail};
-use pontoon_api::query::AppQuery;
+use pontoon_api::query::{AppQuery, RetryQuery};
 use pontoon_api::{Build, call};
 use pontoon_model::AppName;
 
@@ -22,7 +22,7 @@ pub(super) async fn run(session: &Session, args: &DeployArgs) -> anyhow::Result<
              compose files, and live apps below feature level 7 must be deployed anew"
         );
     };
-    let build = client.send(call::retry_build(&app, failed.id)).await?;
+    let build = client.send(call::retry_build(&app, failed.id, &RetryQuery { force: args.force })).await?;
     output::note(&format!("deploying the source of build {} again", failed.id));
     follow(session, build, args.watch).await
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use pontoon_model::{
     App, AppName, BlobRef, Build, BuildId, BuildOutcome, BuildPurpose, BuildState, CollectMap, Deployment,
-    DeploymentId, Digest, OtherArchitecture, Phase, Previous, ProcessName, Release, ReleaseNumber, ReleaseReason,
-    ReleaseSettings, Scale, Secret, SideReleaseOrigin,
+    DeploymentId, Digest, ImageFacts, OtherArchitecture, Phase, Previous, ProcessName, Release, ReleaseNumber,
+    ReleaseReason, ReleaseSettings, Scale, Secret, SideReleaseOrigin,
 };
 
 use super::commands::{BuildSource, CancelBuild, EndBuild};
@@ -14,7 +14,7 @@ use crate::apps::data_folders;
 use crate::apps::lifecycle::nothing_live;
 use crate::apps::side_release::has_own_variables;
 use crate::apps::undo::{difference, patch};
-use crate::level::{CAREFUL_DEPLOYS, DATA_FOLDERS, RELEASE_OVERRIDES, RULES, UNDO, WAKING_RELEASES};
+use crate::level::{CAREFUL_DEPLOYS, DATA_FOLDERS, RELEASE_OVERRIDES, RULES, SAFE_DEFAULTS, UNDO, WAKING_RELEASES};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::planner::op::Op;
 use crate::scaling::autoscale::check_rules;
@@ -209,6 +209,8 @@ impl State {
                 initial_scale: BTreeMap::new(),
                 purpose: None,
                 awaited_env: Default::default(),
+                is_forced: false,
+                image_check: self.image_check(&build, command.facts.image.as_ref()),
                 image_tag: command.facts.image.as_ref().and_then(|image| image.tag.clone()),
                 ..build.settings.clone()
             },
@@ -238,6 +240,16 @@ impl State {
             true => state.start_built_side_release(build.id, app, release),
             false => state.make_release(app, release),
         }))
+    }
+
+    /// The `HEALTHCHECK` of an image counts, unless the app has a check of its own. A compose file says that itself.
+    fn image_check(&self, build: &Build, image: Option<&ImageFacts>) -> Option<String> {
+        let settings = &build.settings;
+        let counts = self.feature_level() >= SAFE_DEFAULTS
+            && !has_own_check(build)
+            && !settings.is_forced
+            && self.project_of(&build.app).is_none();
+        image?.health_command.clone().filter(|_| counts)
     }
 
     /// Adds a bundle for another architecture to all releases that were made from the same build.
@@ -443,6 +455,10 @@ impl State {
             beside.deployment() == Some(before.id)
         });
     }
+}
+
+pub(super) fn has_own_check(Build { health, settings, .. }: &Build) -> bool {
+    health.path.is_some() || settings.tcp_check || settings.health_command.is_some()
 }
 
 /// An entry for the parts of an image; other bundles have none.

@@ -40,6 +40,7 @@ impl<'a> Storage<'a> {
             // The release: how its code runs.
             tcp_check: _,
             health_command: _,
+            image_check: _,
             stop_signals: _,
             placement: _,
             files: _,
@@ -61,6 +62,7 @@ impl<'a> Storage<'a> {
             preview: _,
             postdeploy: _,
             start_retries: _,
+            is_forced: _,
             // The release: where it comes from.
             version: _,
             builder: _,

@@ -90,6 +90,7 @@ impl State {
                 image_tag: old.image_tag,
                 toolchains: old.toolchains,
                 built_in: old.built_in,
+                image_check: old.image_check.filter(|_| !super::deploys::has_own_check(build)),
                 data_folders: old.data_folders,
                 version: old.version,
                 initial_scale: Default::default(),

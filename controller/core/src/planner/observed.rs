@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pontoon_model::{BalancerName, HostName, Incarnation, MemoryBytes, RouteVersion, ServoId, Timestamp};
+use pontoon_model::{BalancerName, DeploymentId, HostName, Incarnation, MemoryBytes, RouteVersion, ServoId, Timestamp};
 
 /// The last heartbeat of every host and the last acknowledgement of every balancer. It is kept in the leader's memory only and
 /// starts empty after an election; `PlanInput::leader_since` gives machines time to report.
@@ -12,6 +12,19 @@ pub struct Observed {
     pub balancers: BTreeMap<BalancerName, BalancerStatus>,
     /// For a forecast, in which nobody asks hosts for the files that servos have written.
     pub expects_no_files: bool,
+    /// How new releases compare with the live ones. `None` where nobody compares them, as in a forecast.
+    pub verdicts: Option<BTreeMap<DeploymentId, Verdict>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// So far. It may still turn out to be worse while it is watched.
+    Passed,
+    Worse {
+        evidence: String,
+        last_lines: Vec<String>,
+        finding: Option<String>,
+    },
 }
 
 /// The last heartbeat of an agent.

@@ -143,6 +143,8 @@ fn servo_spec<E>(
     let path = release.health.path.clone().filter(|_| !tcp);
     let health = HealthCheck { path, ..release.health.clone() };
     let project = state.app(&servo.app).and_then(|app| state.project(app.project.as_ref()?));
+    let listens = servo.one_off.is_none() && (tcp || servo.process == ProcessName::web());
+    let image_check = release.settings.image_check.clone();
     let mut spec = ServoSpec {
         id: servo.id,
         app: servo.app.clone(),
@@ -155,7 +157,7 @@ fn servo_spec<E>(
         env,
         size: servo.size,
         health,
-        listens: servo.one_off.is_none() && (tcp || servo.process == ProcessName::web()),
+        listens,
         one_off: servo.one_off.is_some(),
         desired: servo.desired,
         grace: release.settings.container.stop_grace_secs.map_or(STOP_GRACE, |secs| Duration::from_secs(secs.into())),
@@ -164,7 +166,9 @@ fn servo_spec<E>(
         health_command: overrides
             .health_command
             .or_else(|| release.settings.health_command.clone())
+            .or_else(|| image_check.clone().filter(|_| !listens))
             .filter(|_| is_main),
+        image_check: image_check.filter(|_| is_main && listens),
         min_uptime: (is_unchecked && state.feature_level() >= level::MIN_UPTIME).then_some(MIN_UPTIME),
         stop_signal: release.settings.stop_signals.get(servo.process.as_str()).cloned(),
         replaces: replaced_by(state, servo),

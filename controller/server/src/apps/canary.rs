@@ -24,6 +24,8 @@ const ERRORS_ALLOWED: f64 = 0.01;
 const WORSE: f64 = 1.5;
 /// … but a difference below this is not worth stopping a release for.
 const SLOWER_BY: Duration = Duration::from_millis(50);
+/// The share of server errors must also differ by this many standard deviations, as by chance once in 30,000 looks.
+const DEVIATIONS: f64 = 4.0;
 /// Responses that the canary must have given before it goes on.
 const MIN_RESPONSES: u64 = 50;
 /// With fewer requests than that, a step takes this many times as long.
@@ -138,12 +140,21 @@ impl Canary {
     }
 }
 
-fn more_errors(live: &RequestCounts, own: &RequestCounts) -> Option<String> {
-    let part = |counts: &RequestCounts| counts.statuses[4] as f64 / counts.requests.max(1) as f64;
-    let is_worse = own.statuses[4] >= MIN_ERRORS && part(own) > ERRORS_ALLOWED.max(part(live) * WORSE);
-    is_worse.then(|| {
-        format!("{:.1} % of its responses were server errors, against {:.1} %", part(own) * 100.0, part(live) * 100.0)
+/// Also judges a release that has just gone live.
+pub(crate) fn more_errors(live: &RequestCounts, own: &RequestCounts) -> Option<String> {
+    let (of_live, of_own) = (error_share(live), error_share(own));
+    let is_worse = own.statuses[4] >= MIN_ERRORS && of_own > ERRORS_ALLOWED.max(of_live * WORSE);
+    // The test of two proportions.
+    let [live_size, own_size] = [live, own].map(|counts| counts.requests.max(1) as f64);
+    let pooled = (live.statuses[4] + own.statuses[4]) as f64 / (live_size + own_size);
+    let deviation = (pooled * (1.0 - pooled) * (1.0 / live_size + 1.0 / own_size)).sqrt();
+    (is_worse && of_own - of_live > deviation * DEVIATIONS).then(|| {
+        format!("{:.1} % of its responses were server errors, against {:.1} %", of_own * 100.0, of_live * 100.0)
     })
+}
+
+pub(crate) fn error_share(counts: &RequestCounts) -> f64 {
+    counts.statuses[4] as f64 / counts.requests.max(1) as f64
 }
 
 fn slower(live: &RequestCounts, own: &RequestCounts) -> Option<String> {
@@ -209,6 +220,8 @@ mod tests {
         );
         for (live, own) in [
             (counts(900, 0, 4), counts(100, 4, 4)),
+            // A route always fails, and the first requests happen to go there.
+            (counts(900, 90, 4), counts(20, 5, 4)),
             // Both fail, as a database is down.
             (counts(900, 450, 4), counts(100, 55, 4)),
             (counts(90_000, 0, 4), counts(10_000, 90, 4)),

@@ -1,6 +1,8 @@
 //! Converts rows of the state to REST responses.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use pontoon_api as api;
 use pontoon_api::builds::runtimes;
@@ -14,6 +16,8 @@ use pontoon_core::traffic::https;
 use pontoon_model::{
     App, AppName, Deployment, Exit, MemoryBytes, Phase, ProcessName, Release, Scale, Servo, ServoStatus, Timestamp,
 };
+
+const USUAL_START: Duration = Duration::from_secs(5);
 
 pub(crate) type WaitReasons = BTreeMap<AppName, Vec<String>>;
 
@@ -91,7 +95,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
     let (reason, last_lines) = match &row.phase {
         Phase::Failed { reason, last_lines, .. } => (Some(reason.clone()), last_lines.clone()),
         phase if phase.is_over() => (None, Vec::new()),
-        _ => (waiting.get(&row.app).map(|sentences| sentences.join("; ")), Vec::new()),
+        _ => (waiting.get(&row.app).map(|all| all.join("; ")).or_else(|| awaited_check(state, row)), Vec::new()),
     };
     let processes = state.release(&row.app, row.release).map(|release| release.processes.keys());
     let wanted =
@@ -137,6 +141,25 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             _ => None,
         },
     }
+}
+
+/// The health check of a servo that takes longer to start than most.
+fn awaited_check(state: &State, row: &Deployment) -> Option<String> {
+    let is_slow =
+        |servo: &&Arc<Servo>| servo.status == ServoStatus::Starting && now().since(servo.created_at) > USUAL_START;
+    let mut own = state.servos_of(&row.app).filter(|servo| servo.deployment == row.id && servo.one_off.is_none());
+    let (servo, release) = (own.find(is_slow)?, state.release(&row.app, row.release)?);
+    let settings = &release.settings;
+    let check = match &release.health.path {
+        _ if !release.has_health_check(&servo.process) => return None,
+        _ if settings.health_command.is_some() => "pass its health command".to_owned(),
+        _ if settings.tcp_check || servo.process.is_tcp() => "accept a connection".to_owned(),
+        // A query may hold a token, and viewers read this.
+        Some(path) => format!("answer GET {} with a status below 400", path.split('?').next().unwrap_or_default()),
+        None if settings.image_check.is_some() => "answer GET /, and pass its image's HEALTHCHECK".to_owned(),
+        None => "answer GET / without a server error".to_owned(),
+    };
+    Some(format!("servo {} has {} s to {check}", servo.id, release.health.timeout.as_secs()))
 }
 
 /// What has become a volume for this deployment, and how to undo that.

@@ -1,7 +1,7 @@
 //! Apps and what runs of them: variables, releases, servos, jobs, terminal sessions, canaries and previews.
 
 mod balance;
-mod canary;
+pub(crate) mod canary;
 pub(crate) mod convert;
 pub(crate) mod env;
 pub(crate) mod handlers;

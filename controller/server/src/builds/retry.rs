@@ -4,6 +4,7 @@
 
 use axum::extract::State as Context;
 use pontoon_api::apps::side_release::SetSideRelease;
+use pontoon_api::query::RetryQuery;
 use pontoon_api::{PreviewSettings, StartBuild};
 use pontoon_model::{AppName, Build, BuildPurpose};
 
@@ -14,7 +15,7 @@ use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Key, Path};
+use crate::rest::extract::{Key, Path, Query};
 use crate::rest::params::{find_build, parse_id};
 
 pub(crate) async fn start(
@@ -22,6 +23,7 @@ pub(crate) async fn start(
     caller: Caller,
     key: Key,
     Path((app, id)): Path<(AppName, String)>,
+    Query(RetryQuery { force }): Query<RetryQuery>,
 ) -> ApiResult<Applied<pontoon_api::Build>> {
     let state = api.cluster.newest_state().await?;
     let build = find_build(&state, &app, parse_id(&id)?)?;
@@ -31,7 +33,7 @@ pub(crate) async fn start(
             build.id
         )));
     }
-    let body = request_of(&api, build)?;
+    let body = StartBuild { force, ..request_of(&api, build)? };
     let started = Builder::of(&api).start(&caller, key, &app, body).await?;
     convert::started(&api.cluster, &api.wait_reasons, &app, started).await
 }

@@ -125,6 +125,8 @@ impl Builder {
         detected.settings.reads_platform_files = reads_platform_files;
         detected.settings.has_framework_defaults = has_framework_defaults;
         add_wishes(&mut detected, wanted)?;
+        // Below this level nothing is compared.
+        detected.settings.is_forced = wanted.force && state.feature_level() >= level::SAFE_DEFAULTS;
         fit_to_cluster(state, &mut detected)?;
         if detected.settings.service.is_none() && state.check_takes_settings(find_app(state, app)?).is_ok() {
             make_repeatable(&mut detected, source, wanted);

@@ -55,11 +55,11 @@ async fn only_the_latest_try_of_a_failed_first_deploy_is_retried() {
     api.until_newest_level().await;
     let (_, source) = api.upload("site", archive(&[("index.html", ""), ("pontoon.toml", "[scale]\nweb = 2")])).await;
     let first = api.ok(TOKEN, call::start_build(&app, &from_json(json!({"source": source["digest"]})))).await.id;
-    let is_refused = async || api.run(call::retry_build(&app, first)).await.0 == 409;
+    let is_refused = async || api.run(call::retry_build(&app, first, &Default::default())).await.0 == 409;
     assert!(is_refused().await, "it is still queued");
     api.ok(TOKEN, call::cancel_build(&app, first)).await;
     assert!(api.ok(TOKEN, call::show_build(&app, first)).await.can_retry);
-    let second = api.ok(TOKEN, call::retry_build(&app, first)).await.id;
+    let second = api.ok(TOKEN, call::retry_build(&app, first, &Default::default())).await.id;
     assert_eq!(
         api.state().build(second).unwrap().settings.initial_scale[&pontoon_model::ProcessName::web()].count.total(),
         2

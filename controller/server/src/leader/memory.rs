@@ -1,10 +1,12 @@
 //! The latest heartbeats and acknowledgements, in the leader's memory only, never replicated.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use pontoon_core::planner::observed::Verdict;
 use pontoon_core::{BalancerStatus, HostHeartbeat, Observed, State};
-use pontoon_model::Timestamp;
+use pontoon_model::{DeploymentId, Timestamp};
 use pontoon_proto::{BusyServos, RelayBatch};
 use tokio::sync::Notify;
 
@@ -25,9 +27,16 @@ struct Inner {
 }
 
 impl LeaderMemory {
-    /// Forgets everything, for the start of a new term.
+    /// Forgets what machines have said, for the start of a new term.
     pub fn clear(&self) {
-        *self.lock() = Arc::default();
+        let mut observed = self.lock();
+        *observed = Arc::new(Observed { verdicts: observed.verdicts.clone(), ..Observed::default() });
+    }
+
+    /// From the first call on, deployments wait for their verdicts.
+    pub(crate) fn change_verdicts(&self, change: impl FnOnce(&mut BTreeMap<DeploymentId, Verdict>)) {
+        change(Arc::make_mut(&mut self.lock()).verdicts.get_or_insert_default());
+        self.inner.changed.notify_one();
     }
 
     pub fn observed(&self) -> Arc<Observed> {

@@ -2,6 +2,7 @@
 //! because it shows the problems of all others.
 
 pub(crate) mod alerts;
+mod comparison;
 pub(crate) mod conflicts;
 mod event_rows;
 pub(crate) mod events;
@@ -27,7 +28,8 @@ use log_drain::Follower;
 use log_drain::task::LogDrainKeeper;
 use webhook::task::WebhookSender;
 
-pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api) {
+pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, memory: crate::leader::LeaderMemory) {
+    runner.add(comparison::Comparer::new(api.clone(), memory));
     runner.add(WebhookSender {
         feed: api.cluster.feed.clone(),
         proposer: api.cluster.proposer.clone(),

@@ -39,7 +39,7 @@ pub struct Deployment {
     /// The one-off servo that runs the release command, as long as that runs.
     #[serde(default)]
     pub release_servo: Option<ServoId>,
-    /// Whether the release is being watched: if its servos end now, the previous release goes live again.
+    /// Whether the release is being watched: if its servos end now, or its errors rise, the previous release goes live again.
     #[serde(default)]
     pub watched: bool,
     /// Problems that did not prevent the release from going live, such as status 500 for `/`; one sentence each.

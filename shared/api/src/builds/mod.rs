@@ -53,12 +53,15 @@ pub struct StartBuild {
     /// The git commit that the source was packed from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<pontoon_model::Commit>,
+    /// The release goes live, and stays, even if it is worse than the live one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 impl StartBuild {
     /// A build whose release goes live.
     pub fn of(source: Digest) -> Self {
-        Self { source, beside: None, version: None, canary: None, preview: None, commit: None }
+        Self { source, beside: None, version: None, canary: None, preview: None, commit: None, force: false }
     }
 }
 

@@ -160,7 +160,7 @@ generate::endpoints! {
             cancel_build(app: &AppName, build: BuildId) => Changed;
         /// Builds and deploys the source of a build with `can_retry` again, with the app's present variables and without a version name.
         RetryBuild: POST "/v1/apps/{app}/builds/{build}/retry", DeployApp,
-            retry_build(app: &AppName, build: BuildId) => Build;
+            retry_build(app: &AppName, build: BuildId), query RetryQuery => Build;
         /// An app's stored settings, and the values that its deploys use, each with its origin.
         ShowSettings: GET "/v1/apps/{app}/settings", ReadCommands,
             show_settings(app: &AppName) => AppSettings;

@@ -179,6 +179,12 @@ pub struct ReleaseSettings {
     /// Those of `volumes` that the cluster has made for what the app wrote, each with the paths that it was made for.
     #[since(8)]
     pub adopted: BTreeMap<String, BTreeSet<String>>,
+    /// Only of builds: their release goes live, and stays, even if it is worse than the live one.
+    #[since(8)]
+    pub is_forced: bool,
+    /// The `HEALTHCHECK` of its image, which must pass besides the usual check.
+    #[since(8)]
+    pub image_check: Option<String>,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the

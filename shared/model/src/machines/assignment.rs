@@ -83,6 +83,9 @@ pub struct ServoSpec {
     /// `[health] command`.
     #[since(5)]
     pub health_command: Option<String>,
+    /// As in [`crate::ReleaseSettings`]. Only for a servo that listens.
+    #[since(8)]
+    pub image_check: Option<String>,
     /// How long a servo without a health check must run before it is ready.
     #[since(5)]
     pub min_uptime: Option<Duration>,
@@ -180,6 +183,7 @@ impl ServoSpec {
             runtime: None,
             check_host: None,
             health_command: None,
+            image_check: None,
             min_uptime: None,
             stop_signal: None,
             replaces: None,

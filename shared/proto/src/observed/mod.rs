@@ -30,6 +30,19 @@ pub struct Observed {
     pub migrate_command: Option<String>,
 }
 
+/// What one look at a servo shows, for the comparison of two releases (decision 0078).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Inspection {
+    /// Whether it has answered the request for its first page.
+    pub has_answered: bool,
+    /// Of that page, of the keys, dumps and databases that it serves, and of what it has printed meanwhile.
+    pub symptoms: BTreeSet<Symptom>,
+    /// Of what it has printed before.
+    pub earlier: BTreeSet<Symptom>,
+    pub last_lines: Vec<String>,
+}
+
 /// URLs are without their queries, which may hold tokens.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]

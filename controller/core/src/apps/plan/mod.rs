@@ -1,6 +1,7 @@
 //! The steps of the planner that place, replace and stop servos.
 
 mod architectures;
+pub mod comparison;
 pub(crate) mod drain;
 pub(crate) mod gc;
 mod hooks;

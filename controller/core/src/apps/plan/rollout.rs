@@ -11,7 +11,7 @@ use pontoon_model::{
     ServoStatus, SideRelease, SiteName, StepState,
 };
 
-use super::{architectures, drain, hooks, in_place, watch};
+use super::{architectures, comparison, drain, hooks, in_place, watch};
 use crate::placement::{NoFit, RunsOn, Want, groups};
 use crate::planner::Draft;
 use crate::planner::op::Op;
@@ -98,7 +98,13 @@ pub(crate) fn release_to_start(draft: &mut Draft<'_>, app: &App, deployment: &De
         fail(draft, deployment, format!("release {} is gone", deployment.release), Vec::new());
         return None;
     };
-    if let Some(reason) = answers_with_errors(&draft.state, app, deployment) {
+    if let Some((reason, last_lines)) = comparison::objection(draft, app, deployment) {
+        fail(draft, deployment, reason, last_lines);
+        return None;
+    }
+    // The comparison has more to say about it.
+    let is_excused = comparison::is_pending(draft, app, deployment) || comparison::is_forced(&draft.state, &release);
+    if let Some(reason) = answers_with_errors(&draft.state, app, deployment).filter(|_| !is_excused) {
         fail(draft, deployment, reason, Vec::new());
         return None;
     }
@@ -116,7 +122,10 @@ fn begin(draft: &mut Draft<'_>, app: &App, deployment: &Deployment) -> Option<No
         fail(draft, deployment, format!("{}; {no_fit}", describe_exit(&servo, exit)), exit.last_lines.clone());
         return None;
     }
-    if no_room.is_none() && is_ready(&draft.state, deployment) && hooks::allow_switch(draft, app, &release, deployment)
+    if no_room.is_none()
+        && is_ready(&draft.state, deployment)
+        && comparison::allows_switch(draft, app, deployment)
+        && hooks::allow_switch(draft, app, &release, deployment)
     {
         draft.decide(Op::SwitchDeployment { deployment: deployment.id, version: deployment.version });
     }
@@ -158,6 +167,9 @@ pub fn unhealthy(state: &State, servo: &Servo) -> Option<String> {
     let release = state.release(&servo.app, servo.release);
     if release.is_some_and(|release| release.settings.health_command.is_some()) {
         return Some(format!("servo {} on {} fails its health command", servo.id, servo.host));
+    }
+    if http_status.is_none() && release.is_some_and(|release| release.settings.image_check.is_some()) {
+        return Some(format!("servo {} on {} fails its image's HEALTHCHECK, or does not answer", servo.id, servo.host));
     }
     let path = release.and_then(|release| release.health.path.as_deref()).unwrap_or("/");
     // A query may hold a token, and viewers read this.

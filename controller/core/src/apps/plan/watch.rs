@@ -1,7 +1,9 @@
-//! Watches a new release for a while after the switch. If all its servos end in that time, the previous release goes live again.
+//! Watches a new release for a while after the switch. If all its servos end in that time, or it turns out to be
+//! worse, the previous release goes live again.
 
 use pontoon_model::{App, DeploymentId, Phase, ProcessName, Servo, ServoStatus};
 
+use super::comparison;
 use super::rollout::servos_of_process;
 use crate::planner::Draft;
 use crate::planner::op::Op;
@@ -17,9 +19,8 @@ pub(crate) fn step(draft: &mut Draft<'_>, app: &App) {
     let until = at.plus(release.settings.watch());
     // If another deployment has started, the user has seen the failure, and that deployment may be the fix.
     let is_newest = app.deployment.is_none_or(|id| id == row.id);
-    if draft.input.now < until
-        && is_newest
-        && draft.state.release(&app.name, *before).is_some()
+    let may_go_back = draft.input.now < until && is_newest && draft.state.release(&app.name, *before).is_some();
+    if may_go_back
         && let Some(servo) = end_of_all(draft, app, row.id)
         && let ServoStatus::Exited(exit) = &servo.status
     {
@@ -29,6 +30,9 @@ pub(crate) fn step(draft: &mut Draft<'_>, app: &App) {
         };
         let reason = format!("servo {} ({}) on {} {exit}, soon after {change}", servo.id, servo.process, servo.host);
         let last_lines = exit.last_lines.clone();
+        draft.decide(Op::BringBack { deployment: row.id, version: row.version, reason, last_lines });
+    } else if may_go_back && let Some((why, last_lines)) = comparison::objection(draft, app, &row) {
+        let reason = format!("{before} goes live again, since {why}");
         draft.decide(Op::BringBack { deployment: row.id, version: row.version, reason, last_lines });
     } else if draft.input.now < until {
         draft.wake(until);

@@ -1,6 +1,7 @@
 //! Mends a failed deploy on its own page.
 
 use pontoon_api::builds::settings::DeployedCode;
+use pontoon_api::query::RetryQuery;
 use pontoon_api::{Build, ChangeEnv};
 
 use super::{stored_settings, variables};
@@ -23,6 +24,7 @@ pub(super) async fn draw(api: &Api, build: Option<&Build>) -> Answer<Markup> {
             form = stored_settings::add_to(form, &settings);
         }
     }
+    let form = form.fields([Field::switch("force", "Deploy it even if it is worse than the live release", false)]);
     Ok(card("Retry").about("Builds and deploys the same source again. Changes are saved for the app.").show(form))
 }
 
@@ -44,6 +46,7 @@ async fn retry(form: Submitted, Path((app, id)): Path<(AppName, String)>) -> Ans
         form.send(call::change_settings(&app, &settings)).await.leaving(saved)?;
         saved = "Your changes are saved for the next deploy.";
     }
-    let build = form.send(call::retry_build(&app, id)).await.leaving(saved)?;
+    let build =
+        form.send(call::retry_build(&app, id, &RetryQuery { force: form.is_on("force") })).await.leaving(saved)?;
     done(format!("/apps/{app}/builds/{}", build.id.0), note.unwrap_or_default())
 }

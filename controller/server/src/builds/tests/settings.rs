@@ -74,7 +74,7 @@ async fn level_6_deploys_as_before_and_names_what_it_lacks() {
     api.run(create_app("site")).await;
     let build = deploy(&api, &[("index.html", "")]).await;
     api.ok(TOKEN, call::cancel_build(&build.app, build.id)).await;
-    api.ok(TOKEN, call::retry_build(&build.app, build.id)).await;
+    api.ok(TOKEN, call::retry_build(&build.app, build.id, &Default::default())).await;
     assert!(api.ok(TOKEN, call::show_settings(&build.app)).await.unavailable.unwrap().contains("level 7"));
 }
 

@@ -51,13 +51,27 @@ pub(crate) async fn dismiss(
     let now = of_app(&api, &state, find_app(&state, &app)?).await;
     // Files can be called disposable before the app has written them.
     let is_path = id.strip_prefix(adoption::FINDING).is_some_and(|path| path.starts_with('/'));
-    let is_ahead = is_path && dismissed && state.feature_level() >= level::ADOPTION;
+    // Those that have stopped a release are gone with its servos.
+    let has_stopped_release = super::comparison::may_stop_release(&id) && has_failed_lately(&state, &app);
+    let is_ahead = (is_path || has_stopped_release) && dismissed && state.feature_level() >= level::ADOPTION;
     let exists = is_ahead || now.dismissed.contains(&id) || now.findings.iter().any(|finding| finding.id == id);
     if !exists && !key.is_answered(&state) {
         let next_step = format!("`pontoon finding list --app {app}` has the ids");
         return Err(ApiError::invalid(format!("{app} has no finding {id:.200}; {next_step}")));
     }
     api.cluster.change(key, command::DismissFinding { app, id, is_dismissed: dismissed }).await
+}
+
+fn has_failed_lately(state: &State, app: &AppName) -> bool {
+    state.deployments().any(|row| row.app == *app && matches!(row.phase, Phase::Failed { .. }))
+}
+
+/// The words for symptoms that are not in the usage reports, without the findings that were dismissed.
+pub(super) fn describe(state: &State, app: &App, symptoms: &BTreeSet<Symptom>) -> Vec<Finding> {
+    let case = Case { state, app, reports: &[], attached: &[], now: Timestamp(0) };
+    let mut findings = symptoms::findings(&case, symptoms);
+    findings.retain(|finding| !app.dismissed.contains(&finding.id));
+    findings
 }
 
 async fn of_app(api: &Api, state: &State, app: &App) -> Findings {

@@ -53,7 +53,8 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
         }
         Symptom::FileExposed { path } => {
             let fix = "Move the file out of the folder that is served, or name it in .pontoonignore if the app does \
-                       not need it. A PHP app can also refuse it in .htaccess. Change any password that it has";
+                       not need it. A PHP app can also refuse it in .htaccess. Change any password that it has. List \
+                       what is meant as a download in the variable SERVE_DOWNLOADS";
             finding(Code::FileExposed, path, format!("every visitor can download {path}"), fix.into())
         }
         Symptom::LocalDatabase { port } => databases::on_localhost(case, *port)?,

@@ -1,0 +1,113 @@
+//! What the planner does with the leader's verdict on a new release.
+
+use pontoon_core::apps::plan::comparison;
+use pontoon_core::command::*;
+use pontoon_core::planner::observed::Verdict;
+use pontoon_core::{Outcome, Reply};
+use pontoon_model::*;
+
+use crate::accounts::name;
+use crate::common::{World, assignment};
+use crate::data_folders::{blob, queue};
+
+/// `shop` is live with v1, and a leader compares from now on.
+fn world() -> World {
+    let mut world = crate::data_folders::world();
+    world.build(&name("shop")).unwrap();
+    world.converge();
+    world.observed.verdicts = Some([].into());
+    world
+}
+
+fn deploy(world: &mut World, settings: ReleaseSettings) {
+    world.build_with(&name("shop"), HealthCheck::default(), settings).unwrap();
+    world.converge();
+}
+
+fn set_env(world: &mut World) -> Outcome {
+    world.apply(ChangeEnv { app: name("shop"), set: [("A".into(), "1".into())].into(), unset: vec![] })
+}
+
+fn live(world: &World) -> u32 {
+    world.state.live_release(&name("shop")).unwrap().number.0
+}
+
+/// Gives the verdict on the only deployment that needs one. Returns why that has failed, if it has.
+fn judge(world: &mut World, verdict: Verdict) -> Option<String> {
+    let id = comparison::due(&world.state).next().expect("a deployment needs a verdict").id;
+    world.observed.verdicts = Some([(id, verdict)].into());
+    world.converge();
+    let Phase::Failed { reason, last_lines, .. } = &world.state.deployment(id)?.phase else { return None };
+    Some(format!("{reason} {last_lines:?}"))
+}
+
+fn worse() -> Verdict {
+    Verdict::Worse { evidence: "it answers 404".into(), last_lines: vec!["no route".into()], finding: None }
+}
+
+#[test]
+fn a_release_waits_for_its_verdict_and_a_worse_one_does_not_go_live() {
+    let mut world = world();
+    deploy(&mut world, ReleaseSettings::default());
+    assert_eq!(live(&world), 1);
+    assert!(world.plan().waiting[&name::<AppName>("shop")][0].contains("v2 is being visited"));
+    let failure = judge(&mut world, worse()).unwrap();
+    assert!(
+        ["it answers 404", "deploy --retry --force", "no route"].iter().all(|part| failure.contains(part)),
+        "{failure}"
+    );
+    assert_eq!(live(&world), 1);
+
+    set_env(&mut world).unwrap();
+    world.converge();
+    assert!(judge(&mut world, worse()).unwrap().contains("--stage"));
+    assert!(world.state.app(&name("shop")).unwrap().env.is_empty());
+}
+
+#[test]
+fn one_that_turns_out_worse_while_it_is_watched_is_rolled_back() {
+    let mut world = world();
+    deploy(&mut world, ReleaseSettings::default());
+    assert_eq!((judge(&mut world, Verdict::Passed), live(&world)), (None, 2));
+    assert!(judge(&mut world, worse()).unwrap().starts_with("v1 goes live again, since it answers 404"));
+    let back = world.state.live_release(&name("shop")).unwrap();
+    assert_eq!(back.reason, ReleaseReason::Rollback { to: ReleaseNumber(1) });
+    assert_eq!(comparison::due(&world.state).count(), 0);
+}
+
+#[test]
+fn restarts_previews_and_forced_deploys_wait_for_no_verdict_but_canaries_do() {
+    let mut world = world();
+    world.apply(Restart { app: name("shop") }).unwrap();
+    assert_eq!(comparison::due(&world.state).count(), 0);
+    deploy(&mut world, ReleaseSettings { is_forced: true, ..ReleaseSettings::default() });
+    assert_eq!((live(&world), comparison::due(&world.state).count()), (2, 0));
+    for (share, is_serving) in [(0, true), (10, false)] {
+        world.build_beside(&name("shop"), share, None).unwrap();
+        world.converge();
+        assert_eq!(world.state.edge().beside_of(&name("shop")).last().unwrap().is_serving(), is_serving);
+    }
+    assert!(judge(&mut world, worse()).is_some());
+    set_env(&mut world).unwrap();
+    assert_eq!(comparison::due(&world.state).count(), 1, "the force was for one deploy");
+}
+
+#[test]
+fn the_healthcheck_of_an_image_counts_unless_the_app_has_a_check_or_is_forced() {
+    let usual = ReleaseSettings::default;
+    for (settings, counts) in [
+        (usual(), true),
+        (ReleaseSettings { tcp_check: true, ..usual() }, false),
+        (ReleaseSettings { is_forced: true, ..usual() }, false),
+    ] {
+        let mut world = crate::data_folders::world();
+        let Ok(Reply::Build(build)) = queue(&mut world, &settings, None) else { panic!("no build") };
+        world.settle();
+        let image = Some(ImageFacts { health_command: Some("probe".into()), ..ImageFacts::default() });
+        let (outcome, facts) = (BuildOutcome::Succeeded { bundle: blob() }, BuildFacts { image, ..Default::default() });
+        world.apply(EndBuild { host: name("a"), build, outcome, facts }).unwrap();
+        world.converge();
+        let servo = assignment(&world.state, &name("a")).servos.remove(0);
+        assert_eq!((servo.image_check.is_some(), servo.health_command), (counts, None));
+    }
+}
