@@ -3,11 +3,11 @@
 use std::future::Future;
 use std::time::Duration;
 
-use anyhow::anyhow;
+use anyhow::{Context as _, anyhow, bail};
 use pontoon_api::observability::usage::UnkeptFiles;
 use pontoon_api::query::OutputQuery;
-use pontoon_api::states::{DeploymentState, FindingCode, ServoState};
-use pontoon_api::{App, Changed, Deployment, LogLine, Servo, call};
+use pontoon_api::states::{BuildState, DeploymentState, FindingCode, ServoState};
+use pontoon_api::{App, Build, Changed, Deployment, LogLine, Servo, call};
 use pontoon_model::{AppName, DeploymentId, ProcessName, ReleaseNumber};
 
 use crate::args::{Format, WaitArg};
@@ -25,6 +25,57 @@ pub(crate) const POLL: Duration = Duration::from_millis(100);
 const OBSTACLE_POLL: Duration = Duration::from_secs(1);
 /// How long a new object may be unknown to a controller that lags behind.
 const APPEAR_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Prints the build's log until it ends, and returns the deployment that it started.
+pub(crate) async fn build(
+    client: &Client,
+    app: &AppName,
+    mut build: Build,
+    progress: &Progress,
+) -> anyhow::Result<DeploymentId> {
+    let id = build.id;
+    let mut log = Follower::default();
+    loop {
+        match build.state {
+            BuildState::Failed => {
+                if !log.has_seen_any() {
+                    last_lines(progress, &build.last_lines);
+                }
+                let reason = build.reason.as_deref().unwrap_or("unknown reason");
+                bail!("the build of {app} failed: {reason}");
+            }
+            BuildState::Succeeded => {
+                if let Some(deployment) = build.deployment {
+                    build.notes.iter().for_each(|note| progress.line(&output::escaped(note)));
+                    return Ok(deployment);
+                }
+            }
+            BuildState::Queued => match &build.reason {
+                Some(reason) => progress.now(&format!("the build is waiting: {reason}")),
+                None => progress.now("the build is waiting for a host"),
+            },
+            _ => {
+                progress.now("building");
+                let shown = log
+                    .follow(
+                        async || client.lines(call::build_log(app, id, &OutputQuery::FOLLOW)).await,
+                        |line| {
+                            progress.line(&line.text);
+                            Ok(())
+                        },
+                    )
+                    .await;
+                // Not fatal: only the build's state counts, and the log is unavailable while its host or a controller
+                // is down.
+                if let Err(FollowError::Log(error)) = shown {
+                    tracing::debug!(%error, "cannot read the build log");
+                }
+            }
+        }
+        tokio::time::sleep(POLL).await;
+        build = appeared(async || client.send(call::show_build(app, id)).await).await?;
+    }
+}
 
 /// Waits until a deployment is live; if it fails, the error has its reason.
 pub(crate) async fn deployment(
@@ -199,8 +250,27 @@ pub(crate) async fn change(
     let progress = Progress::start();
     warn_of_unkept_files(&session.client, app, &progress).await;
     let on_interrupt = format!("the deployment continues in the cluster; `pontoon ps --app {app}` shows its progress");
-    let deployment = unless_interrupted(deployment(&session.client, app, id, &progress), &on_interrupt).await?;
+    let deployment = unless_interrupted(with_rebuild(&session.client, app, id, &progress), &on_interrupt).await?;
     live(session, app, &deployment, progress).await
+}
+
+/// Also waits for the build that a changed variable needs, and returns the last deployment.
+async fn with_rebuild(
+    client: &Client,
+    app: &AppName,
+    id: DeploymentId,
+    progress: &Progress,
+) -> anyhow::Result<Deployment> {
+    let first = deployment(client, app, id, progress).await?;
+    let Some(id) = first.rebuild else { return Ok(first) };
+    progress.line("the built files have a variable that has changed, so they are built again");
+    let rebuilding = async {
+        let queued = appeared(async || client.send(call::show_build(app, id)).await).await?;
+        deployment(client, app, build(client, app, queued, progress).await?, progress).await
+    };
+    rebuilding
+        .await
+        .with_context(|| format!("{} has the new variables, but its built files have the old ones", first.release))
 }
 
 /// The change is under way, so a failure to ask must not end the command.
@@ -343,6 +413,7 @@ mod tests {
             ended_at: None,
             superseded: false,
             for_base_image: false,
+            rebuild: None,
             user: None,
         };
         assert_eq!(step(&deployment), "placing and starting 2 servos");

@@ -67,3 +67,42 @@ fn a_preview_whose_own_variable_is_in_its_files_is_not_promoted() {
         assert_eq!(outcome.is_ok(), is_promoted, "{outcome:?}");
     }
 }
+
+/// Deploys a source that can be built again, and changes `variable`. Returns the builds that its host has then.
+fn change(world: &mut World, variable: &str) -> Vec<BuildSpec> {
+    let settings = ReleaseSettings { source: Some(blob()), version: Some("1.0".into()), ..ReleaseSettings::default() };
+    world.build_with(&name("shop"), HealthCheck::default(), settings).unwrap();
+    world.converge();
+    world.apply(ChangeEnv { app: name("shop"), set: [(variable.into(), "new".into())].into(), unset: vec![] }).unwrap();
+    world.converge();
+    assignment(&world.state, &name("a")).builds
+}
+
+fn finish(world: &mut World, build: &BuildSpec) {
+    let bundle = BlobRef { digest: Digest([8; 32]), ..blob() };
+    world.apply(ReportBuild { host: name("a"), build: build.id, outcome: BuildOutcome::Succeeded { bundle } }).unwrap();
+    world.converge();
+}
+
+#[test]
+fn a_changed_variable_in_the_built_files_builds_them_again_once() {
+    assert_eq!(change(&mut world(), "API_TOKEN"), []);
+    let mut world = world();
+    let build = change(&mut world, "VITE_KEY").remove(0);
+    assert_eq!(build.env["VITE_KEY"], "new");
+    assert!(warning(&world).unwrap().contains("is making them again"));
+    finish(&mut world, &build);
+    let live = world.state.live_release(&name("shop")).unwrap();
+    assert_eq!((live.number, live.settings.version.as_deref(), warning(&world)), (ReleaseNumber(3), Some("1.0"), None));
+    assert_eq!(assignment(&world.state, &name("a")).builds, []);
+}
+
+#[test]
+fn that_build_undoes_no_rollback() {
+    let mut world = world();
+    let build = change(&mut world, "VITE_KEY").remove(0);
+    world.apply(Rollback { app: name("shop"), to: Some(ReleaseNumber(1)) }).unwrap();
+    finish(&mut world, &build);
+    assert_eq!(world.state.live_release(&name("shop")).unwrap().bundle, blob());
+    assert_eq!(world.state.failed_deploy(&name("shop")), None);
+}

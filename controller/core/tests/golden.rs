@@ -641,6 +641,7 @@ fn rows_of_adoption(text: &mut Samples, deployment: &Deployment) {
     let mut store = store_settings();
     for deploy in store.deploy.iter_mut() {
         (deploy.settings.is_forced, deploy.settings.image_check) = (true, Some("probe".into()));
+        deploy.settings.for_variables_of = Some(ReleaseNumber(2));
     }
     row(text, "ReleaseSettings.is_forced", &store);
     let check = Some(FileCheck { deployment: Some(DeploymentId(3)), at, has_data: true });

@@ -9,10 +9,9 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use pontoon_api::apps::side_release::SetSideRelease;
 use pontoon_api::builds::proposal::SetUpApp;
-use pontoon_api::query::{OutputQuery, UploadQuery};
-use pontoon_api::states::BuildState;
+use pontoon_api::query::UploadQuery;
 use pontoon_api::{App, AppScale, Build, CreateApp, ErrorCode, PreviewSettings, StartBuild, call};
-use pontoon_model::{AppName, DeploymentId, ProcessName, SettingKey, check_version_name};
+use pontoon_model::{AppName, ProcessName, SettingKey, check_version_name};
 
 use super::canary::{self, CanaryShare};
 use super::origin::{self, Origin};
@@ -22,7 +21,6 @@ use super::{launch, retry, secrets, settings};
 use crate::args::{AppArg, Format};
 use crate::client::Client;
 use crate::error::{Interrupted, Usage};
-use crate::follow::{FollowError, Follower};
 use crate::manifest::Manifest;
 use crate::pack::{PackError, Packed};
 use crate::progress::Progress;
@@ -296,7 +294,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     };
     let rolling_out = async {
         let build = client.send(call::start_build(&app, &wanted)).await?;
-        let deployment = follow_build(client, &app, build, &progress).await?;
+        let deployment = wait::build(client, &app, build, &progress).await?;
         wait::deployment(client, &app, deployment, &progress).await
     };
     let deployment = retry::offer(client, &app, staged.undo_if_failed(rolling_out.await).await).await?;
@@ -444,59 +442,8 @@ pub(crate) async fn until_live(
     build: Build,
 ) -> anyhow::Result<pontoon_api::Deployment> {
     let progress = Progress::start();
-    let deployment = follow_build(client, app, build, &progress).await?;
+    let deployment = wait::build(client, app, build, &progress).await?;
     wait::deployment(client, app, deployment, &progress).await
-}
-
-/// Prints the build's log until it ends, and returns the deployment that it started.
-pub(super) async fn follow_build(
-    client: &Client,
-    app: &AppName,
-    mut build: Build,
-    progress: &Progress,
-) -> anyhow::Result<DeploymentId> {
-    let id = build.id;
-    let mut log = Follower::default();
-    loop {
-        match build.state {
-            BuildState::Failed => {
-                if !log.has_seen_any() {
-                    wait::last_lines(progress, &build.last_lines);
-                }
-                let reason = build.reason.as_deref().unwrap_or("unknown reason");
-                bail!("the build of {app} failed: {reason}");
-            }
-            BuildState::Succeeded => {
-                if let Some(deployment) = build.deployment {
-                    build.notes.iter().for_each(|note| progress.line(&output::escaped(note)));
-                    return Ok(deployment);
-                }
-            }
-            BuildState::Queued => match &build.reason {
-                Some(reason) => progress.now(&format!("the build is waiting: {reason}")),
-                None => progress.now("the build is waiting for a host"),
-            },
-            _ => {
-                progress.now("building");
-                let shown = log
-                    .follow(
-                        async || client.lines(call::build_log(app, id, &OutputQuery::FOLLOW)).await,
-                        |line| {
-                            progress.line(&line.text);
-                            Ok(())
-                        },
-                    )
-                    .await;
-                // Not fatal: only the build's state counts, and the log is unavailable while its host or a controller
-                // is down.
-                if let Err(FollowError::Log(error)) = shown {
-                    tracing::debug!(%error, "cannot read the build log");
-                }
-            }
-        }
-        tokio::time::sleep(wait::POLL).await;
-        build = wait::appeared(async || client.send(call::show_build(app, id)).await).await?;
-    }
 }
 
 #[cfg(test)]

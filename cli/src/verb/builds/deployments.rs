@@ -96,6 +96,7 @@ mod tests {
             ended_at: Some(started_at + 12_345),
             superseded: false,
             for_base_image: false,
+            rebuild: None,
             user: None,
         };
         let runs = Deployment {

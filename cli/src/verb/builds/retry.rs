@@ -6,7 +6,7 @@ use pontoon_api::{Build, call};
 use pontoon_model::AppName;
 
 use super::canary;
-use super::deploy::{DeployArgs, follow_build};
+use super::deploy::DeployArgs;
 use crate::client::{Client, ClientError};
 use crate::progress::Progress;
 use crate::session::{Session, app_of};
@@ -31,7 +31,7 @@ pub(super) async fn run(session: &Session, args: &DeployArgs) -> anyhow::Result<
 pub(super) async fn follow(session: &Session, build: Build, watch: bool) -> anyhow::Result<()> {
     let (client, app, progress) = (&session.client, build.app.clone(), Progress::start());
     let rolling_out = async {
-        let id = follow_build(client, &app, build, &progress).await?;
+        let id = wait::build(client, &app, build, &progress).await?;
         let deployment = wait::deployment(client, &app, id, &progress).await?;
         if watch { wait::watched(client, &app, deployment, &progress).await } else { Ok(deployment) }
     };

@@ -297,6 +297,7 @@ impl State {
             if other {
                 self.apply_release_autoscale(&row);
                 self.tell_of_deployment(&row, None);
+                self.build_for_variables(&name);
             }
             // A canary had its share of the requests relative to the old live release, so it ends too.
             let ends = |beside: &SideRelease| beside.deployment() == Some(row.id) || (other && beside.share > 0);

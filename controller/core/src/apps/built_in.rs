@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pontoon_model::{Release, ReleaseReason};
+use pontoon_model::{Build, Release, ReleaseReason};
 
 use crate::level::BUILD_PLANS;
 use crate::outcome::Rejected;
@@ -33,7 +33,7 @@ pub(crate) fn check_promotion(state: &State, preview: &Release) -> Result<(), Re
 }
 
 /// Those whose value in the release is not the one that it was built with.
-fn outdated<'a>(state: &'a State, release: &'a Release) -> BTreeSet<&'a str> {
+pub(crate) fn outdated<'a>(state: &'a State, release: &'a Release) -> BTreeSet<&'a str> {
     let same_files = state.releases(&release.app).filter(|other| other.bundle == release.bundle);
     let same_files = Vec::from_iter(same_files.filter(|other| other.number <= release.number));
     let deployed = same_files.iter().rfind(|other| matches!(other.reason, ReleaseReason::Deploy { .. }));
@@ -47,6 +47,14 @@ fn outdated<'a>(state: &'a State, release: &'a Release) -> BTreeSet<&'a str> {
     differing.filter(|name| is_built_in(release, name)).collect()
 }
 
+/// The build that puts the release's variables into its files.
+pub fn rebuild<'a>(state: &'a State, release: &Release) -> Option<&'a Build> {
+    let ended = state.unsettled.ended_builds(&release.app);
+    let mut all = ended.chain(state.unsettled.builds.iter().copied()).filter_map(|id| state.build(id));
+    all.find(|build| build.app == release.app && build.settings.for_variables_of == Some(release.number))
+        .map(|one| &**one)
+}
+
 pub fn warning(state: &State, release: &Release) -> Option<String> {
     let (app, names) = (&release.app, Vec::from_iter(outdated(state, release)).join(", "));
     if names.is_empty() {
@@ -56,6 +64,9 @@ pub fn warning(state: &State, release: &Release) -> Option<String> {
         Some((from, _)) => format!("the built files have {names} as {from} had it"),
         None => format!("the change of {names} has no effect on the built files yet"),
     };
+    if let Some(build) = rebuild(state, release).filter(|build| state.unsettled.builds.contains(&build.id)) {
+        return Some(format!("{problem}; build {} is making them again", build.id));
+    }
     let next_step = match state.git_of(app) {
         Some(_) => "push a commit".to_owned(),
         None => format!("run `pontoon deploy --app {app}` in its folder"),

@@ -172,6 +172,9 @@ impl State {
         }) else {
             return Ok(Reply::Done);
         };
+        if self.is_late_for_variables(&build) {
+            return self.cancel_build(&CancelBuild { app: build.app.clone(), build: build.id });
+        }
         let mut ended = Build::clone(&build);
         ended.state = BuildState::Ended { at: self.header.time, outcome: command.outcome.clone() };
         ended.settings.build_log = command.facts.log;
@@ -210,6 +213,7 @@ impl State {
                 purpose: None,
                 awaited_env: Default::default(),
                 is_forced: false,
+                for_variables_of: None,
                 image_check: self.image_check(&build, command.facts.image.as_ref()),
                 image_tag: command.facts.image.as_ref().and_then(|image| image.tag.clone()),
                 ..build.settings.clone()
@@ -248,6 +252,7 @@ impl State {
         let counts = self.feature_level() >= SAFE_DEFAULTS
             && !has_own_check(build)
             && !settings.is_forced
+            && !(settings.for_variables_of.is_some() && settings.image_check.is_none())
             && self.project_of(&build.app).is_none();
         image?.health_command.clone().filter(|_| counts)
     }

@@ -52,18 +52,7 @@ impl State {
         let label = runtime.refresh().is_none().then_some("pull");
         let settings = ReleaseSettings {
             runtime: Some(runtime.refreshed(label)),
-            // These describe the former bundle or deploy.
-            architecture: None,
-            other_bundles: Default::default(),
-            parts: Default::default(),
-            build_log: None,
-            image_tag: None,
-            version: None,
-            canary: None,
-            // The other services of its project run already.
-            start_retries: 0,
-            autoscale: Default::default(),
-            ..live.settings.clone()
+            ..super::rebuilds::without_results(&live.settings)
         };
         Ok(BuildSource {
             app: app.clone(),

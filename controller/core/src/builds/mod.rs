@@ -7,6 +7,7 @@ pub(crate) mod legacy_commands;
 pub(crate) mod plan;
 mod present;
 mod promote;
+mod rebuilds;
 mod side_builds;
 pub mod storage;
 mod stored_settings;

@@ -63,6 +63,7 @@ impl<'a> Storage<'a> {
             postdeploy: _,
             start_retries: _,
             is_forced: _,
+            for_variables_of: _,
             // The release: where it comes from.
             version: _,
             builder: _,

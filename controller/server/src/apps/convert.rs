@@ -114,6 +114,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
     let outdated = state.release(&row.app, row.release).and_then(|release| built_in::warning(state, release));
     api::Deployment {
         for_base_image: row.is_for_base_images(),
+        rebuild: state.release(&row.app, row.release).and_then(|release| Some(built_in::rebuild(state, release)?.id)),
         user: row.user.clone(),
         id: row.id,
         app: row.app.clone(),

@@ -39,7 +39,8 @@ pub struct Deployment {
     /// The one-off servo that runs the release command, as long as that runs.
     #[serde(default)]
     pub release_servo: Option<ServoId>,
-    /// Whether the release is being watched: if its servos end now, or its errors rise, the previous release goes live again.
+    /// Whether the release is being watched: if its servos end now, or its errors rise, the previous release
+    /// goes live again.
     #[serde(default)]
     pub watched: bool,
     /// Problems that did not prevent the release from going live, such as status 500 for `/`; one sentence each.
@@ -51,6 +52,9 @@ pub struct Deployment {
     /// Whether the cluster has started it, to move the app to a renewed base image or back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub for_base_image: bool,
+    /// The build that follows, since a variable has changed whose value is in the built files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rebuild: Option<pontoon_model::BuildId>,
     /// In milliseconds since 1970; 0 if the controller does not say.
     #[serde(default)]
     pub started_at: u64,

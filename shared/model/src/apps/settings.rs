@@ -182,6 +182,9 @@ pub struct ReleaseSettings {
     /// Only of builds: their release goes live, and stays, even if it is worse than the live one.
     #[since(8)]
     pub is_forced: bool,
+    /// Only of builds that the cluster has started, since a variable of this release differs from its built files.
+    #[since(8)]
+    pub for_variables_of: Option<crate::ReleaseNumber>,
     /// The `HEALTHCHECK` of its image, which must pass besides the usual check.
     #[since(8)]
     pub image_check: Option<String>,

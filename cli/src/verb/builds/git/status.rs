@@ -12,7 +12,6 @@ use crate::args::AppArg;
 use crate::output::{self, age, exactly, or_none, pairs, table};
 use crate::progress::Progress;
 use crate::session::{Session, app_of};
-use crate::verb::builds::deploy::follow_build;
 use crate::{operation, wait};
 
 const POLL: Duration = Duration::from_millis(250);
@@ -69,7 +68,7 @@ pub(super) async fn follow(session: &Session, app: &AppName, head: &CommitDeploy
     };
     let deploying = async {
         let build = wait::appeared(async || client.send(call::show_build(app, build)).await).await?;
-        let deployment = follow_build(client, app, build, &progress).await?;
+        let deployment = wait::build(client, app, build, &progress).await?;
         wait::deployment(client, app, deployment, &progress).await
     };
     let deployment = wait::unless_interrupted(deploying, "the deployment continues in the cluster").await?;
