@@ -48,6 +48,11 @@ fn tally(cluster: &Cluster, requests: usize) -> Result<BTreeMap<String, usize>> 
     Ok(tally)
 }
 
+fn host_in(output: &str) -> Result<&str> {
+    let host = output.split_once("http://").and_then(|(_, url)| url.split(':').next());
+    host.ok_or_else(|| anyhow::anyhow!("no URL in {output}"))
+}
+
 #[test]
 fn a_canary_gets_its_share_and_goes_live_and_a_preview_is_reached_by_its_own_name() -> Result<()> {
     let cluster = Cluster::start(Options::process())?;
@@ -61,7 +66,7 @@ fn a_canary_gets_its_share_and_goes_live_and_a_preview_is_reached_by_its_own_nam
 
     let load = Load::start(&cluster.listen, HOST, "/");
     let said = cluster.run(&["deploy", &source(folder.path(), "blue")?, "--canary", "40%"])?.ok()?;
-    ensure!(said.contains("v2 gets 40 % of the requests") && said.contains("colors--v2.localhost"), "{said}");
+    ensure!(said.contains("v2 gets 40 % of the requests"), "{said}");
     until("the canary's share", PATIENCE, || {
         let counts = tally(&cluster, 100)?;
         let canary = counts.get("v2").copied().unwrap_or_default();
@@ -69,7 +74,7 @@ fn a_canary_gets_its_share_and_goes_live_and_a_preview_is_reached_by_its_own_nam
         ensure!((10..80).contains(&canary), "{counts:?}");
         Ok(())
     })?;
-    let (status, body) = cluster.get(0, "colors--v2.localhost", "/")?;
+    let (status, body) = cluster.get(0, host_in(&said)?, "/")?;
     ensure!((status, body.as_str()) == (200, "v2 blue"), "{status} {body}");
     let second = cluster.run(&["deploy", &source(folder.path(), "green")?, "--canary", "5%"])?.failed(1)?;
     ensure!(second.contains("v2 of colors is already a canary"), "{second}");
@@ -86,14 +91,15 @@ fn a_canary_gets_its_share_and_goes_live_and_a_preview_is_reached_by_its_own_nam
     ensure!(counts.get("v2") == Some(&50), "{counts:?}");
 
     let preview = cluster.run(&["deploy", &source(folder.path(), "green")?, "--preview"])?.ok()?;
-    ensure!(preview.contains("http://colors--v3.localhost:"), "{preview}");
+    ensure!(preview.contains("http://colors--v3-"), "{preview}");
     until("the preview at both balancers", PATIENCE, || {
         for balancer in 0..2 {
-            let (status, body) = cluster.get(balancer, "colors--v3.localhost", "/")?;
+            let (status, body) = cluster.get(balancer, host_in(&preview)?, "/")?;
             ensure!((status, body.as_str()) == (200, "v3 green"), "{status} {body}");
         }
         Ok(())
     })?;
+    ensure!(cluster.get(0, "colors--v3.localhost", "/")?.0 == 404, "strangers would try that");
     ensure!(tally(&cluster, 50)?.get("v2") == Some(&50), "nothing of the app's goes to a preview");
     let listed = cluster.run(&["preview", "list", "--app", "colors"])?.ok()?;
     ensure!(listed.contains("v3") && listed.contains("serving"), "{listed}");
@@ -102,10 +108,10 @@ fn a_canary_gets_its_share_and_goes_live_and_a_preview_is_reached_by_its_own_nam
     cluster.run(&["promote", "--app", "colors"])?.ok()?;
     cluster.until_serves(HOST, "v3 green")?;
 
-    cluster.run(&["preview", "start", "v2", "--app", "colors"])?.ok()?;
+    let started = cluster.run(&["preview", "start", "v2", "--app", "colors"])?.ok()?;
     cluster.run(&["preview", "stop", "--app", "colors"])?.ok()?;
     until("the preview to end", PATIENCE, || {
-        let (status, body) = cluster.get(0, "colors--v2.localhost", "/")?;
+        let (status, body) = cluster.get(0, host_in(&started)?, "/")?;
         ensure!(status == 404, "{status} {body}");
         let servos = cluster.json(&["ps", "--app", "colors"])?;
         let old = servos.as_array().into_iter().flatten().filter(|servo| servo["release"] == 2).count();

@@ -641,6 +641,7 @@ fn rows_of_adoption(text: &mut Samples, deployment: &Deployment) {
     let mut store = store_settings();
     for deploy in store.deploy.iter_mut() {
         (deploy.settings.is_forced, deploy.settings.image_check) = (true, Some("probe".into()));
+        deploy.settings.preview = Some(PreviewPlan { migrates: true, is_unmigrated: true, ..Default::default() });
         deploy.settings.for_variables_of = Some(ReleaseNumber(2));
     }
     row(text, "ReleaseSettings.is_forced", &store);
@@ -1824,9 +1825,11 @@ fn golden_bytes_of_every_row() {
         PortRow { port: 1883, app: app.clone(), process: name("tcp-mqtt"), settings: port_settings(), added_at: at };
     row(&mut text, "PortRow", &port);
     let release = SideReleaseOrigin::Release { number: ReleaseNumber(3), deployment: DeploymentId(6), serving: true };
-    let beside = |what, count| SideRelease { what, share: 10, count, since: at };
+    let beside = |what, count| SideRelease { what, share: 10, count, since: at, key: None };
     let all = vec![beside(SideReleaseOrigin::Build(BuildId(5)), None), beside(release, Some(2))];
     row(&mut text, "SideReleasesRow", &SideReleasesRow { app: app.clone(), version: 2, all });
+    let all = vec![SideRelease { key: Some("5f".into()), ..beside(release, None) }];
+    row(&mut text, "SideRelease.key", &SideReleasesRow { app: app.clone(), version: 2, all });
     row(&mut text, "Project", &project());
     row(&mut text, "App.project", &App { project: Some(name("shop")), ..App::new(name("web"), at) });
     row(

@@ -23,6 +23,7 @@ mod operations;
 mod outages;
 mod pools;
 mod ports;
+mod previews;
 mod projects;
 mod properties;
 mod replica;

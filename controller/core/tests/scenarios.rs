@@ -402,7 +402,7 @@ fn step(world: &mut World, line: &str) -> Result<String, String> {
         ["build-own-preview", name, key, value] => {
             let env = [(key.to_string(), Secret::from(*value))].into();
             let processes = [("worker".parse().unwrap(), 1)].into();
-            let plan = PreviewPlan { env, own_variables: [key.to_string()].into(), processes };
+            let plan = PreviewPlan { env, own_variables: [key.to_string()].into(), processes, ..Default::default() };
             say = done(world.build_preview(&name.parse().unwrap(), plan))?;
         }
         ["run-in", name, release, command] => {

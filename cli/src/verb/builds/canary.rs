@@ -268,7 +268,9 @@ pub(super) async fn print_running(
     let beside = all.into_iter().find(|beside| beside.release == Some(deployment.release));
     let beside =
         beside.ok_or_else(|| anyhow!("{} of {app} was stopped or promoted in the meantime", deployment.release))?;
-    Ok(output::print(session.format, &beside, |beside| summary(deployment.release, beside))?)
+    output::print(session.format, &beside, |beside| summary(deployment.release, beside))?;
+    deployment.warnings.iter().for_each(|warning| output::note(&format!("warning: {warning}")));
+    Ok(())
 }
 
 fn summary(release: ReleaseNumber, beside: &SideRelease) -> String {

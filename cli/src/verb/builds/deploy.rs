@@ -52,7 +52,7 @@ pub struct DeployArgs {
     pub set: Vec<(SettingKey, String)>,
     /// Retry the latest deploy, which has failed, with the present variables and settings and without an upload
     #[arg(long, conflicts_with_all = ["path", "file", "manifest", "archive_url", "image", "beside", "version"])]
-    #[arg(conflicts_with_all = ["pull", "dry_run", "set", "no_database", "env", "with", "servos"])]
+    #[arg(conflicts_with_all = ["pull", "dry_run", "set", "no_database", "env", "with", "servos", "migrate"])]
     pub retry: bool,
     /// Deploy this compose file without its override file; later ones are merged into the first, as in Docker Compose
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["path", "archive_url"])]
@@ -67,7 +67,7 @@ pub struct DeployArgs {
     /// reach
     #[arg(long, value_name = "FILE|NAME")]
     pub image: Option<String>,
-    /// Deploy as a preview, at its own host name; `pontoon promote` makes it live
+    /// Deploy as a preview, at a host name that nobody can guess; `pontoon promote` makes it live
     #[arg(long, group = "beside")]
     pub preview: bool,
     /// Deploy as a canary that gets a share of the requests, e.g. 10%; `pontoon promote` makes it live. With
@@ -84,6 +84,9 @@ pub struct DeployArgs {
     /// Also run this process type in the preview, e.g. worker or worker=2; can be repeated
     #[arg(long, value_name = "TYPE", requires = "preview", value_parser = parse_process)]
     pub with: Vec<(ProcessName, u32)>,
+    /// Run the preview's release command, although that may change the live release's databases
+    #[arg(long, requires = "preview")]
+    pub migrate: bool,
     /// Number of servos of the preview or canary [default: its share of the live release's servos, rounded up]
     #[arg(long, value_name = "N", requires = "beside", value_parser = clap::value_parser!(u32).range(1..))]
     pub servos: Option<u32>,
@@ -134,6 +137,7 @@ impl DeployArgs {
             version: None,
             env: Vec::new(),
             with: Vec::new(),
+            migrate: false,
             servos: None,
             watch: false,
             force: false,
@@ -182,7 +186,7 @@ impl DeployArgs {
 
     fn preview_settings(&self) -> Option<PreviewSettings> {
         let (env, processes) = (self.env.iter().cloned().collect(), self.with.iter().cloned().collect());
-        Some(PreviewSettings { env, processes }).filter(|own| *own != PreviewSettings::default())
+        Some(PreviewSettings { env, processes, migrate: self.migrate }).filter(|own| *own != PreviewSettings::default())
     }
 }
 

@@ -2,16 +2,16 @@
 
 use pontoon_model::side_release::of_label;
 use pontoon_model::{
-    App, AppName, BuildId, Deployment, DeploymentId, Domain, Phase, ProcessName, Release, ReleaseNumber,
+    App, AppName, BuildId, Deployment, DeploymentId, Domain, Link, Phase, ProcessName, Release, ReleaseNumber,
     ReleaseSettings, SideRelease, SideReleaseOrigin, SideReleasesRow,
 };
 
 use super::commands::{EndSideRelease, RejectSideRelease, SetSideRelease};
 use super::lifecycle::nothing_live;
-use crate::level::BESIDE;
+use crate::level::{BESIDE, SAFE_DEFAULTS};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
-use crate::state::host_names::host_of_beside;
+use crate::state::host_names::{host_of_beside, new_key, release_at};
 
 /// Limit of servos per side release: a higher number is a typing error.
 const MAX_COUNT: u32 = 1_000;
@@ -24,6 +24,12 @@ impl State {
         self.check_share(&app, *share, *count, |beside| beside.release() == Some(*release))?;
         if app.live.is_some_and(|live| live.release == *release) {
             return Err(Rejected::conflict(format!("{release} of {name} is already live")));
+        }
+        if *share > 0 && self.is_unmigrated(&app, *release) {
+            return Err(Rejected::conflict(format!(
+                "the release command of {release} has not run, so it cannot get visitors; promote it, or deploy it again \
+                 with --canary"
+            )));
         }
         let mut all = self.edge.beside_of(name).to_vec();
         if let Some(at) = all.iter().position(|beside| beside.release() == Some(*release)) {
@@ -41,10 +47,16 @@ impl State {
         refuse_beside(name, &row.settings)?;
         self.check_room(name, all.len())?;
         self.check_own_host(name, *release)?;
-        // Its release command ran when the release was made.
+        // Its release command ran when the release was made, or waits for its promotion.
         let deployment = self.deploy_side_release(name, *release, Phase::Starting);
         let what = SideReleaseOrigin::Release { number: *release, deployment, serving: false };
-        all.push(SideRelease { what, share: *share, count: *count, since: self.header.time });
+        all.push(SideRelease {
+            what,
+            share: *share,
+            count: *count,
+            since: self.header.time,
+            key: new_key(self, name, *release),
+        });
         self.put_side_releases(name, all);
         Ok(Reply::Deployment(deployment))
     }
@@ -78,6 +90,11 @@ impl State {
                 "the environment of {name} has changed since {release} was made, and it would go live with the old one; \
                  deploy it again"
             )));
+        }
+        if self.is_unmigrated(&app, *release) {
+            // Servos that have started before the migration may have cached the former schema.
+            self.stop_side_release(name, deployment, "it was promoted");
+            return Ok(Reply::Deployment(self.deploy_release(name, *release)));
         }
         self.supersede(&app, deployment);
         if let Some(row) = self.deployments.get(&deployment).cloned() {
@@ -117,12 +134,18 @@ impl State {
         release.number = ReleaseNumber(app.releases_made);
         let (name, number) = (app.name.clone(), release.number);
         self.put_app(app);
-        self.put_release(release);
-        let phase = self.first_phase(&name, number);
+        self.put_release(release.clone());
+        let mut phase = self.first_phase(&name, number);
+        if phase != Phase::Starting && !self.may_migrate(build, &release) {
+            release.settings.preview.get_or_insert_default().is_unmigrated = true;
+            self.put_release(release);
+            phase = Phase::Starting;
+        }
         let deployment = self.deploy_side_release(&name, number, phase);
         let mut all = self.edge.beside_of(&name).to_vec();
         for beside in all.iter_mut().filter(|beside| beside.what == SideReleaseOrigin::Build(build)) {
             beside.what = SideReleaseOrigin::Release { number, deployment, serving: false };
+            beside.key = new_key(self, &name, number);
         }
         self.put_side_releases(&name, all);
         // An app with this name may exist from before there were previews.
@@ -130,6 +153,28 @@ impl State {
             self.stop_side_release(&name, deployment, &clash.message);
         }
         Reply::Release { number, deployment }
+    }
+
+    /// A preview must not change the live release's databases unasked. A canary needs their new schema.
+    fn may_migrate(&self, build: BuildId, release: &Release) -> bool {
+        let is_canary = |one: &SideRelease| one.what == SideReleaseOrigin::Build(build) && one.share > 0;
+        if self.feature_level() < SAFE_DEFAULTS || self.edge.beside_of(&release.app).iter().any(is_canary) {
+            return true;
+        }
+        let Some(plan) = &release.settings.preview else { return false };
+        let links = self.links.get(&release.app).into_iter().flat_map(|row| row.links.values());
+        let has_schema = |link: &&Link| self.service(&link.app).is_some_and(|service| service.kind != "valkey");
+        let attached = links.filter(has_schema).filter_map(|link| link.variable.as_ref());
+        // Prisma migrates through DIRECT_URL.
+        let named = release.env.keys().filter(|name| name.contains("DATABASE") || *name == "DIRECT_URL");
+        let has_own_databases = attached.chain(named).all(|name| plan.own_variables.contains(name));
+        plan.migrates || (plan.own_variables.contains("DATABASE_URL") && has_own_databases)
+    }
+
+    /// Whether it was made as a preview, and its release command has not run since.
+    pub fn is_unmigrated(&self, app: &App, release: ReleaseNumber) -> bool {
+        let plan = self.release(&app.name, release).and_then(|row| row.settings.preview.as_ref());
+        plan.is_some_and(|plan| plan.is_unmigrated) && !app.been_live.contains(&release)
     }
 
     /// Drops the side release that a failed build was meant for.
@@ -283,7 +328,7 @@ impl State {
         if self.header.feature_level < BESIDE {
             return Ok(());
         }
-        if let Some((app, release)) = of_label(name.as_str()).filter(|(app, _)| self.apps.contains_key(app)) {
+        if let Some((app, release)) = release_at(self, name.as_str()).filter(|(app, _)| self.apps.contains_key(app)) {
             return Err(Rejected::conflict(format!(
                 "{name} is the preview host name of {release} of app {app}; choose another name"
             )));

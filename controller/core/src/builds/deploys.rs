@@ -249,10 +249,11 @@ impl State {
     /// The `HEALTHCHECK` of an image counts, unless the app has a check of its own. A compose file says that itself.
     fn image_check(&self, build: &Build, image: Option<&ImageFacts>) -> Option<String> {
         let settings = &build.settings;
+        let rebuilds_without = settings.for_variables_of.is_some() && settings.image_check.is_none();
         let counts = self.feature_level() >= SAFE_DEFAULTS
             && !has_own_check(build)
             && !settings.is_forced
-            && !(settings.for_variables_of.is_some() && settings.image_check.is_none())
+            && !rebuilds_without
             && self.project_of(&build.app).is_none();
         image?.health_command.clone().filter(|_| counts)
     }
@@ -394,7 +395,7 @@ impl State {
     }
 
     /// Starts the first deployment of a stored release.
-    pub(super) fn deploy_release(&mut self, name: &AppName, number: ReleaseNumber) -> DeploymentId {
+    pub(crate) fn deploy_release(&mut self, name: &AppName, number: ReleaseNumber) -> DeploymentId {
         let has_web = self.release(name, number).is_some_and(|row| row.processes.contains_key(&ProcessName::web()));
         let is_asleep = self.app(name).is_some_and(|app| self.is_asleep(app));
         if self.header.feature_level >= WAKING_RELEASES && has_web && is_asleep {

@@ -37,7 +37,13 @@ impl State {
     pub(crate) fn expect_side_release(&mut self, app: &AppName, build: BuildId, wanted: RunSideRelease) {
         let mut all = self.edge.beside_of(app).to_vec();
         let RunSideRelease { share, count } = wanted;
-        all.push(SideRelease { what: SideReleaseOrigin::Build(build), share, count, since: self.header.time });
+        all.push(SideRelease {
+            what: SideReleaseOrigin::Build(build),
+            share,
+            count,
+            since: self.header.time,
+            key: None,
+        });
         self.put_side_releases(app, all);
     }
 }

@@ -3,7 +3,6 @@
 //! A domain belongs to one app and never covers a name at which another app is reached. Creating an app and changing
 //! the base domain are refused if they would break that.
 
-use pontoon_model::side_release::of_label;
 use pontoon_model::{
     AccessRow, AppName, CertificateOrigin, Digest, Domain, DomainRow, EdgeKeys, ProcessName, ReleaseNumber, TrafficRow,
 };
@@ -12,7 +11,7 @@ use super::commands::{
     AddDomain, ChangeSettings, PutCertificate, RemoveCertificate, RemoveDomain, RotateEdgeKeys, SetAccess, SetTraffic,
 };
 use crate::outcome::{Outcome, Rejected, Reply};
-use crate::state::host_names::default_host_of;
+use crate::state::host_names::{default_host_of, release_at};
 use crate::state::{Settings, State};
 
 /// An app with a host name for each customer should use a wildcard.
@@ -219,13 +218,13 @@ impl State {
         let label = host.strip_suffix(base)?.strip_suffix('.')?;
         let name = label.parse().ok().filter(|name| self.apps.contains_key(name));
         // Reserved for every release number, not only for current side releases.
-        name.or_else(|| of_label(label).map(|(app, _)| app).filter(|app| self.apps.contains_key(app)))
+        name.or_else(|| release_at(self, label).map(|(app, _)| app).filter(|app| self.apps.contains_key(app)))
     }
 
     /// The release of `app` that would have the host name `host` as a side release.
     fn preview_at(&self, host: &str, app: &AppName) -> Option<ReleaseNumber> {
         let label = host.strip_suffix(self.header.settings.base_domain.as_str())?.strip_suffix('.')?;
-        of_label(label).filter(|(of, _)| of == app).map(|(_, release)| release)
+        release_at(self, label).filter(|(of, _)| of == app).map(|(_, release)| release)
     }
 
     /// Refuses a new app whose default host names are domains of another app.

@@ -480,7 +480,8 @@ pub fn edge_table_after(table: &EdgeTable, old: &State, new: &State) -> EdgeTabl
     }
     for app in now.beside.keys() {
         let Some((number, share)) = now.split_of(app) else { continue };
-        let is_same = same_base && before.split_of(app) == Some((number, share));
+        let is_same = before.split_of(app) == Some((number, share))
+            && host_of_beside(old, app, number) == host_of_beside(new, app, number);
         let entry = || EdgeEntry::Split {
             app: app.clone(),
             route: default_host_of(new, app),

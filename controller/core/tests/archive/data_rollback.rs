@@ -40,7 +40,9 @@ fn add_shop(world: &mut World) {
 fn migrate(world: &mut World, code: &str, beside: Option<RunSideRelease>) -> Timestamp {
     world.tick(Duration::from_secs(60));
     let bundle = BlobRef { digest: Digest::of(code.as_bytes()), size: MemoryBytes(1000) };
-    let mut build = BuildSource { source: bundle, beside, ..source(&app(), ReleaseSettings::default()) };
+    let preview = beside.map(|_| PreviewPlan { migrates: true, ..PreviewPlan::default() });
+    let mut build =
+        BuildSource { source: bundle, beside, ..source(&app(), ReleaseSettings { preview, ..Default::default() }) };
     build.processes.insert(ProcessName::release(), Process { command: "migrate".into() });
     world.apply(build).unwrap();
     world.settle();

@@ -130,7 +130,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             _ => None,
         },
         watched: row.phase.before().is_some() && app.live.is_some_and(|live| live.deployment == row.id),
-        warnings: [unhealthy, completed, outdated, old_code(state, app, row)]
+        warnings: [unhealthy, completed, outdated, old_code(state, app, row), unmigrated(state, app, row)]
             .into_iter()
             .flatten()
             .chain(adopted(state, row))
@@ -142,6 +142,14 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             _ => None,
         },
     }
+}
+
+fn unmigrated(state: &State, app: &App, row: &Deployment) -> Option<String> {
+    (state.beside(&app.name, row.id).is_some() && state.is_unmigrated(app, row.release)).then(|| {
+        "its release command was left out, since it could change the live release's databases. `pontoon promote` runs \
+         it. To run it for a preview, deploy with --migrate, or with --env DATABASE_URL=… of another database"
+            .to_owned()
+    })
 }
 
 /// The health check of a servo that takes longer to start than most.

@@ -45,7 +45,7 @@ fn request_of(api: &Api, Build { app, source, settings, .. }: &Build) -> ApiResu
     request.beside = Some(SetSideRelease { share, servos: count });
     request.canary.clone_from(&settings.canary);
     if let Some(plan) = &settings.preview {
-        let mut own = PreviewSettings { processes: plan.processes.clone(), ..PreviewSettings::default() };
+        let mut own = PreviewSettings { processes: plan.processes.clone(), migrate: plan.migrates, env: [].into() };
         for (name, value) in &plan.env {
             own.env.insert(name.clone(), api.cluster.sealing.open_one(&place(app, name), value)?);
         }

@@ -225,7 +225,14 @@ fn preview_plan(cluster: &Cluster, state: &State, app: &AppName, own: &PreviewSe
         Ok((name.clone(), cluster.sealing.seal(state.trust(), &place(app, name), value)?))
     };
     let env = own.env.iter().map(seal).collect::<ApiResult<_>>()?;
-    Ok(PreviewPlan { env, own_variables: own.env.keys().cloned().collect(), processes: own.processes.clone() })
+    Ok(PreviewPlan {
+        env,
+        own_variables: own.env.keys().cloned().collect(),
+        processes: own.processes.clone(),
+        // Below this level it always does.
+        migrates: own.migrate && state.feature_level() >= level::SAFE_DEFAULTS,
+        is_unmigrated: false,
+    })
 }
 
 fn check_no_own_steps(detected: &Detected) -> ApiResult<()> {

@@ -75,6 +75,9 @@ pub struct PreviewSettings {
     /// Number of servos by process type, besides `web`.
     #[serde(default)]
     pub processes: BTreeMap<ProcessName, u32>,
+    /// Runs its release command, although that may change the live release's databases.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub migrate: bool,
 }
 
 /// An uploaded source, inspected and stored.

@@ -237,6 +237,7 @@ impl PlacementRules {
 }
 
 /// What a preview has of its own while it is one.
+#[wire]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PreviewPlan {
@@ -249,6 +250,12 @@ pub struct PreviewPlan {
     /// Number of servos by process type, besides `web`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub processes: BTreeMap<ProcessName, u32>,
+    /// Its release command may change the live release's databases.
+    #[since(8)]
+    pub migrates: bool,
+    /// Only of releases: their release command has to run before they get visitors.
+    #[since(8)]
+    pub is_unmigrated: bool,
 }
 
 /// Which releases a build is for, and for which hosts.

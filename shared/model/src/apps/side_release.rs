@@ -16,6 +16,7 @@ pub struct SideReleasesRow {
 }
 
 /// A side release, or the build that will become one.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SideRelease {
     pub what: SideReleaseOrigin,
@@ -25,6 +26,9 @@ pub struct SideRelease {
     pub count: Option<u32>,
     /// When it was requested.
     pub since: Timestamp,
+    /// The end of its label, which strangers cannot guess.
+    #[since(8)]
+    pub key: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +79,8 @@ impl SideRelease {
     }
 }
 
-/// The first label of a side release's host name. It is a single label, so that a certificate for `*.BASE_DOMAIN` covers it.
+/// Names a release, and begins its host name as a side release. That has a single label more than the base domain, so
+/// that a certificate for `*.BASE_DOMAIN` covers it.
 pub fn label(app: &AppName, release: ReleaseNumber) -> String {
     format!("{app}--{release}")
 }
@@ -98,6 +103,7 @@ mod tests {
             share,
             count,
             since: Timestamp(0),
+            key: None,
         };
         for (share, live, wanted) in
             [(10, 20, 2), (10, 21, 3), (1, 1, 1), (0, 50, 1), (99, 0, 1), (50, u32::MAX, 1 << 31)]
