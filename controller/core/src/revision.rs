@@ -121,7 +121,7 @@ impl State {
             }
             Edited::Project(name) => Digest::of_json(&self.project(name).map(|row| (&row.variables, &row.grants))),
             Edited::Quota(name) => Digest::of_json(&self.project(name).map(|row| &row.quota)),
-            Edited::Network(name) => Digest::of_json(&self.project(name).map(|row| &row.network)),
+            Edited::Network(name) => Digest::of_json(&self.network_of(name)),
             Edited::Backups => Digest::of_json(&self.backups().map(|row| &row.target)),
             Edited::Acme => Digest::of_json(&self.acme().row().map(|row| row.version)),
             Edited::Pools => of_all(self.pools().map(|row| (&row.name, &row.settings))),

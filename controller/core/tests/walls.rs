@@ -352,3 +352,20 @@ fn a_push_does_not_wait_behind_the_new_apps_of_any_project() {
     let apps = Vec::from_iter(order.iter().map(|id| world.state.build(*id).unwrap().app.as_str()));
     assert!(apps.len() >= 2 && apps[..2].contains(&"site") && apps[..2].contains(&"theirs-0"), "{apps:?}");
 }
+
+#[test]
+fn default_has_a_wall_in_a_new_cluster_and_gets_one_on_request_after_an_upgrade() {
+    let (shop, default) = (name("shop"), ProjectName::of_other_apps());
+    let wall = Wall { project: default.clone(), allowed: [].into(), is_offline: false };
+    assert_eq!(World::with_apps().state.wall_of(&shop), Some(wall.clone()));
+
+    let mut world = World::new();
+    (2..=7).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+    world.apply(CreateApp { name: shop.clone() }).unwrap();
+    let close = SetProjectNetwork { project: default, allowed: [name("host:11434")].into() };
+    assert!(world.apply(close.clone()).is_err());
+    world.apply(RaiseFeatureLevel { to: 8 }).unwrap();
+    assert_eq!(world.state.wall_of(&shop), None);
+    world.apply(close.clone()).unwrap();
+    assert_eq!(world.state.wall_of(&shop), Some(Wall { allowed: close.allowed, ..wall }));
+}

@@ -25,7 +25,7 @@ impl State {
             }
             self.forget_earlier_variables(app);
         }
-        let is_closed = self.project(to).is_some_and(|project| project.network.is_some());
+        let is_closed = self.network_of(to).is_some();
         let changes_network = is_closed || self.wall_of(&app.name).is_some();
         self.restart_all(&Vec::from_iter(moved.iter().map(|row| &row.name).filter(|_| changes_network)))
     }

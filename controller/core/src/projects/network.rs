@@ -3,6 +3,7 @@
 use pontoon_model::{AddressRange, App, AppName, HostName, Phase, ProjectName};
 
 use super::commands::SetProjectNetwork;
+use crate::level::{self, SAFE_DEFAULTS};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -11,12 +12,14 @@ impl State {
         &mut self,
         SetProjectNetwork { project: name, allowed }: &SetProjectNetwork,
     ) -> Outcome {
-        if *name == ProjectName::of_other_apps() {
-            return Err(Rejected::invalid(format!(
-                "the apps of {name} reach all that their hosts do; move them into a project with `pontoon app move`"
-            )));
+        let is_default = *name == ProjectName::of_other_apps();
+        if is_default && self.feature_level() < SAFE_DEFAULTS {
+            return Err(Rejected::invalid(level::refusal("closing the network of default", SAFE_DEFAULTS)));
         }
-        let was_open = self.project_or_reject(name)?.network.is_none();
+        if !is_default {
+            self.project_or_reject(name)?;
+        }
+        let was_open = self.network_of(name).is_none();
         if allowed.len() > AddressRange::MOST {
             return Err(Rejected::invalid(format!(
                 "a project may reach {} destinations; allow whole networks",
@@ -27,7 +30,10 @@ impl State {
         // A group has had a network of its own all along.
         let moving = Vec::from_iter(apps.iter().filter(|app| was_open && self.group_of(app).is_none()));
         self.restart_all(&moving)?;
-        self.change_project(name, |project| project.network = Some(allowed.clone()));
+        match is_default {
+            true => self.header.default_network = Some(allowed.clone()),
+            false => self.change_project(name, |project| project.network = Some(allowed.clone())),
+        }
         let servos = apps.iter().flat_map(|app| self.servos_of(app));
         for host in Vec::<HostName>::from_iter(servos.map(|servo| servo.host.clone())) {
             self.touch_assignment(&host);

@@ -145,6 +145,9 @@ pub(crate) struct Header {
     /// The last id assigned to a project or an app.
     #[since(7)]
     pub last_owner_id: u64,
+    /// As in [`pontoon_model::Project::network`], for `default`, which has no row.
+    #[since(8)]
+    pub default_network: Option<std::collections::BTreeSet<pontoon_model::Destination>>,
 }
 
 impl Default for Header {
@@ -163,6 +166,7 @@ impl Default for Header {
             maintenance: Maintenance::default(),
             serials: PlaceSerials::default(),
             last_owner_id: 0,
+            default_network: None,
         }
     }
 }

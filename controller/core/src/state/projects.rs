@@ -1,9 +1,10 @@
 //! Projects and their groups in the state.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pontoon_model::{App, AppName, Group, Project, ProjectName, Release, Step};
+use pontoon_model::{App, AppName, Destination, Group, Project, ProjectName, Release, Step};
 
 use super::State;
 
@@ -43,7 +44,15 @@ impl State {
         self.apps().filter(move |app| app.project.as_ref() == stored)
     }
 
-    /// `None` in `default`, and in a project whose network was never closed.
+    /// As in [`Project::network`], also of `default`.
+    pub fn network_of(&self, name: &ProjectName) -> Option<&BTreeSet<Destination>> {
+        match *name == ProjectName::of_other_apps() {
+            true => self.header.default_network.as_ref(),
+            false => self.project(name)?.network.as_ref(),
+        }
+    }
+
+    /// `None` in a project whose network was never closed.
     pub fn wall_of(&self, app: &AppName) -> Option<pontoon_model::Wall> {
         if self.is_rehearsal() {
             return Some(pontoon_model::Wall {
@@ -52,12 +61,8 @@ impl State {
                 is_offline: true,
             });
         }
-        let project = self.project(self.app(app)?.project.as_ref()?)?;
-        Some(pontoon_model::Wall {
-            project: project.name.clone(),
-            allowed: project.network.clone()?,
-            is_offline: false,
-        })
+        let project = self.app(app)?.project_name();
+        Some(pontoon_model::Wall { allowed: self.network_of(&project)?.clone(), project, is_offline: false })
     }
 
     /// Databases and previews get none, and a compose file says itself what its services get.

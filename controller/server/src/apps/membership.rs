@@ -117,7 +117,8 @@ fn taken_along(before: &State, after: &State, name: &AppName) -> Vec<String> {
     let is_for_app = |scope: &Scope| scope.app() == Some(name);
     let tokens = after.api_tokens().filter(|token| token.owner.is_none() && token.scopes.iter().any(is_for_app));
     notes.extend(tokens.map(|token| format!("the token {} ({}) still deploys {name}", token.id, token.name)));
-    if before.wall_of(name).is_none() && after.wall_of(name).is_some() {
+    let [had, has] = [before, after].map(|state| state.wall_of(name).map(|wall| wall.allowed));
+    if has.is_some_and(|has| had.is_none_or(|had| !had.is_subset(&has))) {
         notes.push(format!(
             "{name} no longer reaches its host and private networks; `pontoon project network {to} --allow …` lets it"
         ));

@@ -33,7 +33,7 @@ pub(super) fn project(state: &State, row: &Project, waiting: &WaitReasons, calle
         services,
         locked: row.is_locked,
         quota: row.quota,
-        network: row.network.clone(),
+        network: state.network_of(&row.name).cloned(),
         used: api::QuotaUse {
             apps: used.apps,
             servos: used.servos,

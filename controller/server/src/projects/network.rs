@@ -5,8 +5,8 @@ use pontoon_api::problems::{Problem, ProblemKind, Severity};
 use pontoon_api::projects::{ProjectChanged, ProjectNetwork};
 use pontoon_core::command::SetProjectNetwork;
 use pontoon_core::{State, level};
+use pontoon_model::ProjectName;
 use pontoon_model::accounts::Role;
-use pontoon_model::{Project, ProjectName};
 
 use crate::apps::membership::with_restarts;
 use crate::rest::Cluster;
@@ -30,17 +30,16 @@ pub(crate) fn problems(state: &State) -> Vec<Problem> {
     if state.feature_level() < level::WALLS {
         return Vec::new();
     }
-    let default = Project::new(ProjectName::of_other_apps(), Default::default());
-    let in_use =
-        state.projects().map(|row| &**row).chain([&default]).filter(|row| state.apps_in(&row.name).next().is_some());
-    in_use.filter_map(|project| problem(state, project)).collect()
+    let all = state.projects().map(|row| row.name.clone()).chain([ProjectName::of_other_apps()]);
+    let in_use = all.filter(|name| state.apps_in(name).next().is_some());
+    in_use.filter_map(|name| problem(state, &name)).collect()
 }
 
-fn problem(state: &State, Project { name, network, .. }: &Project) -> Option<Problem> {
+fn problem(state: &State, name: &ProjectName) -> Option<Problem> {
     let has_developers = || state.users().any(|user| state.roles_of(user).projects.get(name) >= Some(&Role::Developer));
-    let (why, next_step) = match network {
-        // Its apps are those of the cluster's admins, until somebody else may change them.
-        None if *name == ProjectName::of_other_apps() => {
+    let (why, next_step) = match state.network_of(name) {
+        // It cannot be closed yet, and its apps are those of the cluster's admins until somebody else may change them.
+        None if *name == ProjectName::of_other_apps() && state.feature_level() < level::SAFE_DEFAULTS => {
             has_developers().then_some(())?;
             (String::new(), "`pontoon app move` moves them into a project, whose network is closed".to_owned())
         }
