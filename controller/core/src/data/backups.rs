@@ -121,6 +121,17 @@ impl State {
         Ok(Reply::Done)
     }
 
+    /// No check has looked for copies while they were in the trash. Until the next one, nothing counts as stored.
+    pub(crate) fn check_target_again_for(&mut self, returned: &pontoon_model::Copies) {
+        let Some(mut row) = self.backups.as_deref().cloned() else { return };
+        let target = Place::Storage(row.target.url.clone());
+        let mut places = returned.snapshots.iter().flat_map(|snapshot| returned.places_of(snapshot));
+        if self.feature_level() >= level::STORED_STATE && places.any(|place| *place == target) {
+            (row.check.files_at, row.check.asked) = (None, Some(self.header.time));
+            self.backups = Some(row.into());
+        }
+    }
+
     pub(crate) fn note_target_check(&mut self, command: &NoteTargetCheck) -> Outcome {
         let NoteTargetCheck { url, files_at, findings, losses } = command;
         let mut row = self.backups.as_deref().cloned().ok_or_else(no_target)?;

@@ -193,3 +193,16 @@ fn backups_under_a_forgotten_passphrase_do_not_count_when_the_same_target_is_set
     store_state(&mut world, true);
     assert_eq!(database(&world).state, Stored);
 }
+
+#[test]
+fn copies_that_return_from_the_trash_count_as_stored_only_after_a_check() {
+    let mut world = with_backup_on_host();
+    set_target(&mut world, OTHER);
+    take_due_base(&mut world);
+    store_state(&mut world, true);
+    assert_eq!(database(&world).state, Stored);
+    world.apply(PruneVolumes { app: name("db"), snapshots: true }).unwrap();
+    world.apply(Undelete::new(DeletionId(1))).unwrap();
+    assert!(world.state.backups().unwrap().check.is_due(world.now));
+    assert_ne!(database(&world).state, Stored);
+}

@@ -133,6 +133,7 @@ impl State {
     }
 
     pub(in crate::trash) fn restore_copies(&mut self, owner: &AppName, mut pruned: Copies) {
+        self.check_target_again_for(&pruned);
         self.change_copies(owner, |copies| {
             let numbers = copies.snapshots.iter().chain(&pruned.snapshots).map(|snapshot| snapshot.number);
             copies.snapshots_made = numbers.fold(copies.snapshots_made.max(pruned.snapshots_made), u32::max);
