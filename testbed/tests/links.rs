@@ -131,10 +131,10 @@ impl OneHost {
         Ok(())
     }
 
-    /// Runs a Python program at `address`, in a container that is no servo.
-    fn stranger(&self, address: &str, program: &str) -> Result<String> {
+    /// Runs a Python program at `address` of `network`, in a container that is no servo.
+    fn stranger(&self, network: &str, address: &str, program: &str) -> Result<String> {
         let name = self.cluster.name();
-        let (network, label) = (format!("--network=pontoon-{name}"), format!("--label=pontoon.cluster={name}"));
+        let (network, label) = (format!("--network={network}"), format!("--label=pontoon.cluster={name}"));
         let program = format!("import socket, time\n{program}\ntime.sleep(60)");
         let run = ["run", "-d", &network, &label, "--entrypoint=python3", "pontoon/run-python-3.13:1", "-uc", &program];
         // Docker takes the lowest free address, and earlier servos have left some.
@@ -242,8 +242,9 @@ fn replace_with_stranger(host: &mut OneHost, is_client: bool) -> Result<()> {
         true => (&front, &front_at, format!("{}\n{}", connect(name), connect(&api_at)), "False\nFalse\n"),
         false => (&api, &api_at, "s = socket.create_server(('', 7000)); print('listening')".into(), "listening\n"),
     };
+    let network = inspect(gone, "{{.HostConfig.NetworkMode}}")?;
     docker::docker(&["kill", gone])?;
-    let stranger = host.stranger(address, &program)?;
+    let stranger = host.stranger(&network, address, &program)?;
     printed(&stranger, wanted)?;
     ensure!(is_client || front_connects()? == "False\n", "a stranger has got a connection for `api`");
     docker::docker(&["rm", "-f", &stranger]).map(drop)

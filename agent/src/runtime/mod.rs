@@ -61,8 +61,8 @@ pub struct Endpoint {
     pub ip: IpAddr,
     /// The internal names in its `/etc/hosts`, in the order of their addresses.
     pub names: Vec<String>,
-    /// It is on the network of its group, not on the bridge.
-    pub has_own_network: bool,
+    /// That of its group or project, if it is not on the cluster's.
+    pub own_network: Option<String>,
 }
 
 /// The state of a found servo.

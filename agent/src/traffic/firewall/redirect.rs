@@ -75,7 +75,7 @@ pub(crate) struct Forwarding {
 /// The rules of one agent.
 pub(crate) struct Redirect {
     pub(crate) bridge: String,
-    /// A pattern for the bridges of groups, whose connections always go to the listener.
+    /// A pattern for the bridges of groups and projects.
     pub(crate) group_bridges: Option<String>,
     /// The virtual addresses.
     pub(crate) block: String,
@@ -90,7 +90,7 @@ impl Redirect {
     /// Adds the jumps that all connections need, if they are missing.
     pub(crate) async fn hook(&self) -> Result<(), String> {
         let block = &self.block;
-        for bridge in [&self.bridge].into_iter().chain(&self.group_bridges) {
+        for bridge in self.bridges() {
             self.jump(INPUT, &format!("-i {bridge} -p tcp -m conntrack --ctstate DNAT --ctorigdst {block}")).await?;
             self.jump(NAT, &format!("-d {block} -i {bridge} -p tcp")).await?;
         }
@@ -99,20 +99,30 @@ impl Redirect {
 
     /// Adds the jump that forwarding needs, or says why the kernel cannot forward.
     pub(crate) async fn hook_forwarding(&self) -> Result<(), String> {
-        let Self { bridge, block, .. } = self;
         // Otherwise answers cross the bridge without getting their virtual address back.
-        let switches = [
-            "/proc/sys/net/bridge/bridge-nf-call-iptables",
-            &format!("/sys/class/net/{bridge}/bridge/nf_call_iptables"),
-        ];
-        let [all, this] = switches.map(|path| std::fs::read_to_string(path).ok().map(|text| text.trim() == "1"));
-        if !all.is_some_and(|all| all || this == Some(true)) {
+        let switch = std::fs::read_to_string("/proc/sys/net/bridge/bridge-nf-call-iptables");
+        if !switch.is_ok_and(|text| text.trim() == "1") {
             return Err("iptables does not see bridged traffic; load the kernel module br_netfilter, and set \
                         net.bridge.bridge-nf-call-iptables to 1"
                 .into());
         }
-        self.jump(FORWARD, &format!("-i {bridge} -o {bridge} -p tcp -m conntrack --ctstate DNAT --ctorigdst {block}"))
-            .await
+        let block = &self.block;
+        for bridge in self.bridges() {
+            let matching = format!("-i {bridge} -o {bridge} -p tcp -m conntrack --ctstate DNAT --ctorigdst {block}");
+            self.jump(FORWARD, &matching).await?;
+        }
+        Ok(())
+    }
+
+    fn bridges(&self) -> impl Iterator<Item = &String> {
+        [&self.bridge].into_iter().chain(&self.group_bridges)
+    }
+
+    /// Whether a network interface is on one of our bridges. False once its container has stopped.
+    pub(crate) fn has_port(&self, interface: &str) -> bool {
+        let master = Path::new("/sys/class/net").join(interface).join("master").read_link().unwrap_or_default();
+        let name = master.file_name().unwrap_or_default().to_string_lossy();
+        self.bridges().any(|bridge| name.starts_with(bridge.trim_end_matches('+')))
     }
 
     /// `matching` must be written as iptables prints it.

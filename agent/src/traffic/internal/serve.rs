@@ -109,7 +109,7 @@ mod tests {
             app: "db".parse().unwrap(),
             ip: [127, 0, 0, 1].into(),
             names: vec![],
-            has_own_network: false,
+            own_network: None,
         };
         let table = |rank| {
             let target =

@@ -116,7 +116,7 @@ impl Scene {
             app: app(),
             ip: echo_at.ip(),
             names: vec![],
-            has_own_network: false,
+            own_network: None,
         }]);
         let runtime: Arc<dyn Runtime> = Arc::new(runtime);
         let [a, b] = ["a", "b"].map(|name| {

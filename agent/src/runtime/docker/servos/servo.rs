@@ -91,7 +91,7 @@ impl DockerRuntime {
                     app: origin.app.clone(),
                     ip: probe.ip(),
                     names: labels::names(&labels),
-                    has_own_network: labels.contains_key(labels::GROUP),
+                    own_network: labels.get(labels::GROUP).cloned(),
                 });
             }
             let published = port.and_then(|port| published(port, self.settings.listen_ip));

@@ -16,7 +16,6 @@ use super::in_flight::Forwarded;
 use super::{Internal, LOCAL_TIMEOUT};
 use crate::runtime::Endpoint;
 use crate::traffic::firewall::redirect::{BridgePort, Forwarding, Pair, Redirect, Route};
-use namespace::is_on_bridge;
 use plan::{Plan, Stage, Wanted};
 
 pub(super) use namespace::Namespace;
@@ -120,9 +119,8 @@ impl<'a> Rules<'a> {
 
     /// Finds the interfaces and namespaces that are needed and not known yet.
     async fn inspect(&mut self, plan: &Plan<'_>, wanted: &[Wanted<'_>]) {
-        let bridge = &self.redirect.bridge;
-        self.containers
-            .retain(|_, found| found.as_ref().is_none_or(|found| is_on_bridge(bridge, &found.port.interface)));
+        let redirect = &self.redirect;
+        self.containers.retain(|_, found| found.as_ref().is_none_or(|found| redirect.has_port(&found.port.interface)));
         let routed = wanted.iter().flat_map(|wanted| wanted.servers.iter().chain([&wanted.client])).copied();
         let servers = self.pairs.keys().filter_map(|pair| plan.at(pair.server.ip));
         let mut missing: BTreeSet<_> = routed.chain(servers).map(|endpoint| endpoint.servo).collect();
@@ -134,7 +132,7 @@ impl<'a> Rules<'a> {
                 continue;
             };
             let namespace = Namespace(path);
-            let interface = namespace.interface(bridge).await.inspect_err(|why| {
+            let interface = namespace.interface(redirect).await.inspect_err(|why| {
                 tracing::info!(%servo, why, "the connections of a servo go through the agent, which is slower");
             });
             let container = interface.ok().map(|interface| Container { port: BridgePort { ip, interface }, namespace });
@@ -156,7 +154,7 @@ impl<'a> Rules<'a> {
     /// Forgets the pairs that are no longer allowed. Their rules still exist, so the resets reach the clients.
     async fn close_unlinked(&mut self, plan: &Plan<'_>) {
         for (pair, stage) in std::mem::take(&mut self.pairs) {
-            if ![&pair.client, &pair.server].iter().all(|port| is_on_bridge(&self.redirect.bridge, &port.interface)) {
+            if ![&pair.client, &pair.server].iter().all(|port| self.redirect.has_port(&port.interface)) {
                 continue;
             }
             let target = plan.target(&pair);

@@ -1,7 +1,7 @@
 //! Looks into the network namespace of a container, with `nsenter` and the programs of iproute2.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use crate::traffic::firewall::redirect::Redirect;
 use crate::traffic::internal::LOCAL_TIMEOUT;
 use crate::traffic::internal::in_flight::IDLE_AFTER;
 
@@ -37,16 +38,16 @@ impl Namespace {
         }
     }
 
-    /// The name of the interface that connects the container to `bridge`.
-    pub(super) async fn interface(&self, bridge: &str) -> Result<String, String> {
+    /// The name of the interface that connects the container to its bridge.
+    pub(super) async fn interface(&self, redirect: &Redirect) -> Result<String, String> {
         let links = self.run("ip -o link show").await?;
         let is_peer = |name: &String| {
             let index = std::fs::read_to_string(format!("/sys/class/net/{name}/ifindex"));
             index.is_ok_and(|index| links.contains(&format!("@if{}:", index.trim())))
         };
-        let ports = std::fs::read_dir(format!("/sys/class/net/{bridge}/brif")).into_iter().flatten().flatten();
-        let mut names = ports.filter_map(|port| port.file_name().into_string().ok());
-        names.find(is_peer).ok_or_else(|| format!("its container is not connected to {bridge}"))
+        let all = std::fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
+        let mut ports = all.filter_map(|one| one.file_name().into_string().ok()).filter(|one| redirect.has_port(one));
+        ports.find(is_peer).ok_or_else(|| "its container is on none of Pontoon's networks".to_owned())
     }
 
     /// Resets the connections from `client`, at both ends.
@@ -77,11 +78,6 @@ impl Namespace {
             "cannot run {program} with nsenter ({why}); the packages iproute2 and util-linux must be installed"
         ))
     }
-}
-
-/// False once the container has stopped.
-pub(super) fn is_on_bridge(bridge: &str, interface: &str) -> bool {
-    Path::new("/sys/class/net").join(bridge).join("brif").join(interface).exists()
 }
 
 /// `ss` prints an indented line of details for each socket, without the values that are 0.

@@ -80,7 +80,7 @@ impl<'a> Plan<'a> {
         };
         let servers: Vec<_> = self.local(names.get(name)?)?.into_iter().map(server).collect::<Option<_>>()?;
         // Docker keeps its networks apart.
-        servers.iter().chain([&client]).all(|endpoint| !endpoint.has_own_network).then_some(())?;
+        servers.iter().all(|server| server.own_network == client.own_network).then_some(())?;
         let except = names.keys().filter_map(|key| key.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).collect();
         Some(Wanted { client, address, servers, except })
     }
@@ -148,14 +148,15 @@ mod tests {
     #[test]
     fn the_kernel_forwards_only_if_all_servos_of_the_best_rank_are_plain_and_local() {
         let endpoint = |servo: u8, app: &str| Endpoint {
-            has_own_network: false,
+            own_network: Some(if servo == 5 { "project.b" } else { "project.a" }.into()),
             servo: ServoId(servo.into()),
             app: app.parse().unwrap(),
             ip: [172, 19, 0, servo].into(),
             names: vec!["db".into()],
         };
         // The app `other` has the name in its hosts file, but no longer the link.
-        let endpoints = [endpoint(1, "shop"), endpoint(2, "db"), endpoint(3, "db"), endpoint(4, "other")];
+        let endpoints =
+            [endpoint(1, "shop"), endpoint(2, "db"), endpoint(3, "db"), endpoint(4, "other"), endpoint(5, "db")];
         let servers = |targets: Vec<InternalTarget>| {
             let names = [("db".into(), targets), (InternalRoutes::key("db", 5433), vec![])].into();
             let routes = InternalRoutes { names, callers: Default::default() };
@@ -172,6 +173,7 @@ mod tests {
             vec![local(2), target(9, "b", Some(0))],
             vec![target(2, "a", None)],
             vec![member(2)],
+            vec![local(2), local(5)],
             vec![InternalTarget { port: Some(5432), ..local(2) }],
             vec![local(1), local(2)],
             vec![local(8)],
