@@ -106,3 +106,21 @@ fn that_build_undoes_no_rollback() {
     assert_eq!(world.state.live_release(&name("shop")).unwrap().bundle, blob());
     assert_eq!(world.state.failed_deploy(&name("shop")), None);
 }
+
+#[test]
+fn a_plain_rollback_after_that_build_revives_no_old_value() {
+    let mut world = world();
+    let settings =
+        ReleaseSettings { source: Some(BlobRef { digest: Digest([5; 32]), ..blob() }), ..Default::default() };
+    let Ok(Reply::Build(first)) = queue(&mut world, &settings, None) else { panic!("no build") };
+    world.settle();
+    let outcome = BuildOutcome::Succeeded { bundle: BlobRef { digest: Digest([6; 32]), ..blob() } };
+    world.apply(ReportBuild { host: name("a"), build: first, outcome }).unwrap();
+    world.converge();
+    let build = change(&mut world, "VITE_KEY").remove(0);
+    finish(&mut world, &build);
+    let refusal = world.state.check_plain_rollback(world.state.app(&name("shop")).unwrap()).unwrap_err().to_string();
+    for part in ["v4 of shop changed only variables", "rollback v1 --app", "rollback v2 --with-env"] {
+        assert!(refusal.contains(part), "{refusal}");
+    }
+}

@@ -10,6 +10,7 @@ use pontoon_model::{
     Secret, ServiceSettings, SnapshotSchedule, VolumeSettings, VolumeUse,
 };
 
+use crate::apps::built_in;
 use crate::apps::side_release::has_own_variables;
 use crate::level::RULES;
 use crate::outcome::Rejected;
@@ -138,6 +139,10 @@ impl<'a> Storage<'a> {
     }
 }
 
+pub(super) fn have_same_code(one: &Release, other: &Release) -> bool {
+    one.bundle == other.bundle || one.settings.source.is_some_and(|source| other.settings.source == Some(source))
+}
+
 impl State {
     /// Gives the copy of an older release the app's present storage, and checks it as a deploy would.
     pub(super) fn fit_to_present(&self, app: &App, release: &mut Release) -> Result<(), Rejected> {
@@ -182,10 +187,15 @@ impl State {
         let earlier = || app.been_live.range(..live.number).rev().filter_map(|number| self.release(name, *number));
         let Some(last) = earlier().next() else { return Ok(()) };
         let is_deploy = matches!(live.reason, ReleaseReason::Deploy { .. });
-        if is_deploy || last.bundle != live.bundle || last.env == live.env {
+        let is_change = !is_deploy && last.bundle == live.bundle && last.env != live.env;
+        // The files of such a release have the values from before the change, which the live one was built to replace.
+        let is_outdated = |release| have_same_code(release, live) && !built_in::outdated(self, release).is_empty();
+        let is_rebuild = is_deploy && is_outdated(last);
+        if !is_change && !is_rebuild {
             return Ok(());
         }
-        let code = earlier().find(|release| release.bundle != live.bundle).map(|release| {
+        let last = earlier().find(|release| is_change || !is_outdated(release)).unwrap_or(last);
+        let code = earlier().find(|release| !have_same_code(release, live)).map(|release| {
             let number = release.number;
             format!("For the previous code with today's variables, run `pontoon rollback {number} --app {name}`")
         });

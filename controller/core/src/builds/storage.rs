@@ -40,15 +40,17 @@ fn entry(blob: BlobRef) -> (Digest, u64) {
     (blob.digest, blob.size.0)
 }
 
-/// Whether a release is in use, the next rollback goes to it, or it was the last live one with other files: the next rollback may only
-/// undo a change of the environment.
+/// Whether a release is in use, the next rollback goes to it, or it was the last live one with other files or
+/// other code: the next rollback may only undo a change of the environment.
 pub(crate) fn is_needed(state: &State, app: &AppName, number: ReleaseNumber) -> bool {
     rollout::is_in_use(state, app, number) || state.app(app).is_some_and(|row| is_before(state, row, number))
 }
 
 fn is_before(state: &State, app: &App, number: ReleaseNumber) -> bool {
-    let bundle = |number| state.release(&app.name, number).map(|release| release.bundle);
-    let Some(live) = app.live.map(|live| live.release) else { return false };
-    let mut before = app.been_live.range(..live).rev().copied();
-    app.rolls_back_to() == Some(number) || before.find(|other| bundle(*other) != bundle(live)) == Some(number)
+    let Some(live) = state.live_release(&app.name) else { return false };
+    let before = || app.been_live.range(..live.number).rev().filter_map(|number| state.release(&app.name, *number));
+    let other_files = before().find(|other| other.bundle != live.bundle);
+    let has_rebuilds = state.feature_level() >= crate::level::SAFE_DEFAULTS;
+    let other_code = before().find(|other| has_rebuilds && !super::present::have_same_code(other, live));
+    app.rolls_back_to() == Some(number) || other_files.iter().chain(&other_code).any(|other| other.number == number)
 }
