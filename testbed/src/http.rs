@@ -24,6 +24,13 @@ pub fn get(address: SocketAddr, host: &str, path: &str) -> Result<(u16, String)>
     send(|client| client.get(format!("http://{address}{path}")).header("Host", host))
 }
 
+/// The status of `/`, without following a redirect.
+pub fn status(address: SocketAddr, host: &str) -> Result<u16> {
+    let client = reqwest::Client::builder().timeout(TIMEOUT).no_proxy().redirect(reqwest::redirect::Policy::none());
+    let client = client.build()?;
+    Ok(send(|_| client.get(format!("http://{address}/")).header("Host", host))?.0)
+}
+
 /// Requests `/` over TLS, like a browser that trusts `root` and resolves `name` to `address`.
 pub fn get_tls(address: SocketAddr, name: &str, root: &str) -> Result<(u16, String)> {
     let client = trusting(root, name, address)?.build()?;

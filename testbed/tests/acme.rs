@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 use pontoon_api::call;
 use pontoon_testbed::cluster::PATIENCE;
-use pontoon_testbed::http::get_tls;
+use pontoon_testbed::http::{self, get_tls};
 use pontoon_testbed::pebble::{Options, Pebble};
 use pontoon_testbed::skip::acme_or_skip;
 use pontoon_testbed::{Cluster, api, app, until};
@@ -214,7 +214,7 @@ fn a_name_redirects_once_it_has_a_certificate_which_is_renewed_when_the_authorit
     cluster.run(&["acme", "set", "--directory", &directory, "--ca-file", ca, "--agree-tos"])?.ok()?;
     until_shown_by_each(&cluster, DOMAIN, &pebble)?;
     let default = format!("{APP}.localhost");
-    ensure!((cluster.get(0, DOMAIN, "/")?.0, cluster.get(0, &default, "/")?.0) == (308, 307));
+    ensure!((http::status(cluster.listen[0], DOMAIN)?, http::status(cluster.listen[0], &default)?) == (308, 307));
     let restarted = cluster.run(&["restart", "--app", APP])?.ok()?;
     ensure!(restarted.contains(&format!("is live: https://{DOMAIN}:")), "{restarted}");
     until("the early renewal", PATIENCE, || {

@@ -31,7 +31,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use pontoon_model::{EdgeEntry, EdgeKey, EdgeTable, NoServo, RouteServo, RouteVersion, ServoId, SiteName, Zone};
+use pontoon_model::{
+    EdgeEntry, EdgeKey, EdgeTable, NoServo, RouteServo, RouteVersion, ServoId, SiteName, Zone, is_below_localhost,
+};
 use pontoon_proto::{BalancerAck, EdgeDelta};
 use tokio::sync::{Notify, watch};
 
@@ -170,7 +172,7 @@ impl Table {
         let main_hosts = self.main_hosts.load();
         let main = std::iter::once_with(|| main_hosts.as_ref()?.get(host).map(String::as_str)).flatten();
         let mut names = main_hosts.is_some().then_some(host).into_iter().chain(main);
-        names.find(|name| self.secrets.has_certificate(name)).map(str::to_owned)
+        names.find(|name| !is_below_localhost(name) && self.secrets.has_certificate(name)).map(str::to_owned)
     }
 
     /// Sleeping apps that have requests.

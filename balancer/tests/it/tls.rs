@@ -189,3 +189,12 @@ async fn no_proxy_that_may_have_ended_tls_is_sent_in_a_circle() {
         }
     }
 }
+
+#[tokio::test]
+async fn names_below_localhost_are_not_redirected() {
+    let (fixture, servo) = with(&[], Traffic::default()).await;
+    fixture.route(2, vec![route("a.localhost", &[servo.address])]);
+    let valid = EdgeEntry::Certificate(certificate(&["a.localhost"], u64::MAX));
+    fixture.treat(2, Traffic::default(), vec![valid, redirects()]);
+    assert_eq!(plain(&fixture, "a.localhost", "").await, "200 -");
+}

@@ -307,6 +307,11 @@ fn the_default_name_leads_to_the_oldest_whole_domain_with_a_certificate() {
     let access = Access { www: Some(Www::Add), ..Access::default() };
     world.apply(SetAccess { app: "shop".parse().unwrap(), access, after: None }).unwrap();
     assert_eq!(main_hosts(&world).unwrap(), ["shop.localhost www.z.example"]);
+
+    crate::backups::set_target(&mut world);
+    let rehearsal = crate::rescue::circumstances(&world, true);
+    world.state = world.state.clone().into_next_epoch(None, world.now).into_rescue(&rehearsal);
+    assert_eq!(main_hosts(&world).unwrap(), [""; 0]);
 }
 
 #[test]

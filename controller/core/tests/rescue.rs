@@ -55,7 +55,7 @@ pub fn before() -> World {
 }
 
 /// The bucket has been copied to another.
-fn circumstances(world: &World, is_rehearsal: bool) -> Circumstances {
+pub fn circumstances(world: &World, is_rehearsal: bool) -> Circumstances {
     let target = BackupTarget { url: "s3://copy".into(), ..world.state.backups().unwrap().target.clone() };
     Circumstances { is_rehearsal, target, sites: [name("home")].into(), base_domain: None }
 }

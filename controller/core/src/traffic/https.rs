@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pontoon_model::{AppName, Certificate, Timestamp, Www};
+use pontoon_model::{AppName, Certificate, Timestamp, Www, is_below_localhost};
 
 use super::certificates;
 use crate::level::SAFE_DEFAULTS;
@@ -10,17 +10,22 @@ use crate::outcome::Rejected;
 use crate::state::State;
 use crate::state::host_names::default_host_of;
 
-pub fn has_certificate(state: &State, host: &str, now: Timestamp) -> bool {
-    certificates::shown(state, host).is_some_and(|row| row.ends > now)
+/// Whether visitors belong at this name's HTTPS.
+pub fn is_secure(state: &State, host: &str, now: Timestamp) -> bool {
+    !is_below_localhost(host) && certificates::shown(state, host).is_some_and(|row| row.ends > now)
 }
 
 /// The app's oldest domain that has a certificate, is a whole host name, and does not redirect to another.
+/// A rehearsal has none, since its domains lead to the real cluster.
 pub fn main_host<'a>(state: &'a State, app: &'a AppName, now: Timestamp) -> Option<&'a str> {
+    if state.is_rehearsal() {
+        return None;
+    }
     let edge = state.edge();
     let www = edge.access.get(app).and_then(|row| row.access.www);
     let is_other_spelling = |host: &str| www.is_some_and(|www| (www == Www::Add) != host.starts_with("www."));
     let whole = edge.domains_of(app).filter(|row| row.domain.wildcard().is_none() && row.domain.path() == "/");
-    let secure = whole.filter(|row| has_certificate(state, row.domain.host(), now));
+    let secure = whole.filter(|row| is_secure(state, row.domain.host(), now));
     secure.min_by_key(|row| (is_other_spelling(row.domain.host()), row.added_at)).map(|row| row.domain.host())
 }
 

@@ -76,7 +76,7 @@ pub(crate) fn urls(state: &State, host: &str) -> Vec<String> {
 }
 
 fn secure_urls(state: &State, host: &str) -> Vec<String> {
-    if !https::has_certificate(state, host, now()) {
+    if !https::is_secure(state, host, now()) {
         return Vec::new();
     }
     at_ports(("https", 443), host, state.balancers().filter_map(|balancer| balancer.https_port).collect())

@@ -158,6 +158,11 @@ pub struct DomainRow {
     pub added_at: Timestamp,
 }
 
+/// Such a name never leaves its machine, so plain HTTP is safe there. No public authority certifies it.
+pub fn is_below_localhost(host: &str) -> bool {
+    host.ends_with(".localhost")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

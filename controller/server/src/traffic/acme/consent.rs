@@ -33,5 +33,5 @@ pub(crate) fn given(state: &State, caller: &Caller, request: &AddDomain) -> ApiR
 pub(crate) fn is_lacking(state: &State, host: &str) -> bool {
     let can_be_proven = !host.starts_with('*') && !host.ends_with(".localhost");
     let serves_https = state.balancers().any(|balancer| balancer.https_port.is_some());
-    state.acme().row().is_none() && can_be_proven && serves_https && !https::has_certificate(state, host, now())
+    state.acme().row().is_none() && can_be_proven && serves_https && !https::is_secure(state, host, now())
 }
