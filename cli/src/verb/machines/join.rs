@@ -61,8 +61,8 @@ pub struct AgentJoin {
     /// Range of ports for servos
     #[arg(long, default_value = SERVO_PORTS)]
     ports: String,
-    /// Runtime of servos: auto, docker or process
-    #[arg(long, default_value = "auto")]
+    /// Runtime of servos: docker, process (no isolation), or auto (Docker if it answers when the agent starts)
+    #[arg(long, default_value = "docker")]
     runtime: String,
     /// Memory for servos, e.g. 2G [default: all memory of the machine]
     #[arg(long)]
