@@ -4,6 +4,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use futures_util::future::join_all;
+use pontoon_model::Written;
 use pontoon_proto::observed::Symptom;
 
 use super::visitor::{Get, Visitor};
@@ -35,11 +36,19 @@ const COMPARED: usize = 1_024;
 /// `downloads` is the value of [`DOWNLOADS`].
 pub(super) async fn probe(visitor: &Visitor<'_>, insides: &Insides, downloads: &str) -> Vec<Symptom> {
     let Some(process) = insides.process.clone() else { return Vec::new() };
-    let search = move || Folder::open(process.join("cwd")).map(|source| candidates(&source)).unwrap_or_default();
+    let search = move || {
+        let folders = [loose_files(&process), Folder::open(process.join("cwd"))];
+        Vec::from_iter(folders.iter().flatten().flat_map(candidates).take(MOST_REQUESTS))
+    };
     let mut candidates = pontoon_kit::spawn_blocking(search).await.unwrap_or_default();
     candidates.retain(|(path, _)| !downloads.split_whitespace().any(|one| Path::new("/").join(path).starts_with(one)));
     let checks = Vec::from_iter(candidates.iter().map(|(path, start)| check(visitor, path, start)));
     join_all(checks).await.into_iter().flatten().collect()
+}
+
+/// The adopted files of the app's folder, which has only links to them.
+fn loose_files(process: &Path) -> std::io::Result<Folder> {
+    Folder::open(process.join("root"))?.below(Written::LOOSE_FILES)?.below(process.join("cwd").read_link()?)
 }
 
 async fn check(visitor: &Visitor<'_>, path: &Path, start: &[u8]) -> Option<Symptom> {
@@ -105,6 +114,16 @@ mod tests {
         let found = probe(&Visitor::new(address, "shop"), &insides, "/old/shop.sql").await;
         assert_eq!(found, [Symptom::FileExposed { path: "/old/shop.sql.gz".into() }]);
         assert_eq!(probe(&Visitor::new(address, "shop"), &insides, "/a.db /old/").await, []);
+    }
+
+    #[tokio::test]
+    async fn a_file_is_still_exposed_once_it_is_adopted() {
+        let process = folder_with("root/.pontoon/files/app/a.db=rows");
+        std::os::unix::fs::symlink("/app", process.path().join("cwd")).unwrap();
+        let (address, _) = serve(&[("GET /a.db", "200 X||rows"), ("", "200 X||page")]).await;
+        let insides = Insides { process: Some(process.path().into()), ..Insides::default() };
+        let found = probe(&Visitor::new(address, "shop"), &insides, "").await;
+        assert_eq!(found, [Symptom::FileExposed { path: "/a.db".into() }]);
     }
 
     #[test]
