@@ -111,3 +111,18 @@ fn the_healthcheck_of_an_image_counts_unless_the_app_has_a_check_or_is_forced() 
         assert_eq!((servo.image_check.is_some(), servo.health_command), (counts, None));
     }
 }
+
+#[test]
+fn what_a_preview_writes_counts_only_once_it_gets_visitors() {
+    let mut world = world();
+    world.build_beside(&name("shop"), 0, None).unwrap();
+    world.converge();
+    let release = ReleaseNumber(2);
+    let is_kept = |world: &World| {
+        let servo = world.state.servos_of(&name("shop")).find(|servo| servo.release == release).unwrap();
+        world.state.keeps_files_for(servo).is_some()
+    };
+    assert!(!is_kept(&world));
+    world.apply(SetSideRelease { app: name("shop"), release, share: 10, count: None }).unwrap();
+    assert!(is_kept(&world));
+}

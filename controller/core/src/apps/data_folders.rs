@@ -87,6 +87,10 @@ pub fn notes(state: &State, wanted: &ReleaseSettings, release: &Release) -> Vec<
     let app = &release.app;
     let stored = state.volumes_of(app).into_iter().flat_map(|row| &row.volumes).filter(|(_, volume)| volume.has_files);
     let unused = stored.filter(|(name, _)| !release.settings.volumes.contains_key(*name)).map(|(name, _)| {
+        // Any release gets these on its way to visitors.
+        if state.live_release(app).is_some_and(|live| live.settings.adopted.contains_key(name)) {
+            return format!("note: this release runs without the files in the volume {name} until it goes live");
+        }
         format!(
             "warning: this release does not mount the volume {name}, so the app runs without the files in it. They are kept; name it \
              under [volumes] in pontoon.toml, or run `pontoon volume remove {name} --app {app}`"

@@ -27,8 +27,8 @@ impl State {
         }
         if *share > 0 && self.is_unmigrated(&app, *release) {
             return Err(Rejected::conflict(format!(
-                "the release command of {release} has not run, so it cannot get visitors; promote it, or deploy it again \
-                 with --canary"
+                "the release command of {release} has not run, so it cannot get visitors; promote it, or deploy it \
+                 again with --canary"
             )));
         }
         let mut all = self.edge.beside_of(name).to_vec();
@@ -38,6 +38,9 @@ impl State {
             }
             (all[at].share, all[at].count) = (*share, *count);
             self.put_side_releases(name, all);
+            if *share > 0 {
+                self.drop_empty_plan(name, *release);
+            }
             return Ok(Reply::Done);
         }
         let row = self.release(name, *release).cloned().ok_or_else(|| {
@@ -47,6 +50,9 @@ impl State {
         refuse_beside(name, &row.settings)?;
         self.check_room(name, all.len())?;
         self.check_own_host(name, *release)?;
+        if *share > 0 {
+            self.drop_empty_plan(name, *release);
+        }
         // Its release command ran when the release was made, or waits for its promotion.
         let deployment = self.deploy_side_release(name, *release, Phase::Starting);
         let what = SideReleaseOrigin::Release { number: *release, deployment, serving: false };
@@ -133,6 +139,10 @@ impl State {
         app.releases_made += 1;
         release.number = ReleaseNumber(app.releases_made);
         let (name, number) = (app.name.clone(), release.number);
+        if self.feature_level() >= SAFE_DEFAULTS && !self.is_for_canary(&name, build) {
+            // It marks what its servos write as test data.
+            release.settings.preview.get_or_insert_default();
+        }
         self.put_app(app);
         self.put_release(release.clone());
         let mut phase = self.first_phase(&name, number);
@@ -155,10 +165,23 @@ impl State {
         Reply::Release { number, deployment }
     }
 
+    fn is_for_canary(&self, app: &AppName, build: BuildId) -> bool {
+        self.edge.beside_of(app).iter().any(|one| one.what == SideReleaseOrigin::Build(build) && one.share > 0)
+    }
+
+    /// For a preview that gets visitors, whose files count from then on.
+    fn drop_empty_plan(&mut self, app: &AppName, number: ReleaseNumber) {
+        let Some(release) = self.release(app, number).filter(|_| self.feature_level() >= SAFE_DEFAULTS) else { return };
+        let mut release = Release::clone(release);
+        let plan = release.settings.preview.take_if(|plan| plan.own_variables.is_empty() && plan.processes.is_empty());
+        if plan.is_some() {
+            self.put_release(release);
+        }
+    }
+
     /// A preview must not change the live release's databases unasked. A canary needs their new schema.
     fn may_migrate(&self, build: BuildId, release: &Release) -> bool {
-        let is_canary = |one: &SideRelease| one.what == SideReleaseOrigin::Build(build) && one.share > 0;
-        if self.feature_level() < SAFE_DEFAULTS || self.edge.beside_of(&release.app).iter().any(is_canary) {
+        if self.feature_level() < SAFE_DEFAULTS || self.is_for_canary(&release.app, build) {
             return true;
         }
         let Some(plan) = &release.settings.preview else { return false };
