@@ -21,6 +21,8 @@ class Shop(http.server.SimpleHTTPRequestHandler):
         if self.path == "/broken" or (self.path == "/orders" and os.path.exists("sick")):
             print("an order has failed", flush=True)
             return self.send_error(500)
+        if os.path.exists("unmigrated"):
+            print("sqlite3.OperationalError: no such table: users", flush=True)
         return super().do_GET()
 
     def log_message(self, *_):
@@ -60,7 +62,10 @@ fn one_without_its_first_page_or_with_a_public_dump_goes_live_only_by_force() ->
     ensure!(cluster.get(0, "shop.localhost", "/")? == (200, "welcome".into()));
     cluster.run(&["deploy", "--retry", "--force", "--app", "shop"])?.ok()?;
     ensure!(cluster.get(0, "shop.localhost", "/")?.0 == 404);
-    deploy()?.ok().map(drop)
+    deploy()?.ok()?;
+
+    std::fs::write(source.join("unmigrated"), "")?;
+    has_all(&deploy()?.failed(1)?, &["the table users is missing", "settings set release="])
 }
 
 #[test]

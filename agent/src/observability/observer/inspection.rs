@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 use pontoon_model::ServoId;
 use pontoon_proto::observed::{Inspection, Symptom};
@@ -13,6 +14,9 @@ use super::page::{self, Expected, Landing};
 use super::visitor::Visitor;
 use super::{Observer, exposed, now};
 use crate::runtime::last_lines;
+
+/// What an app prints during a request reaches Docker's log after its answer has reached us.
+const LOG_DELAY: Duration = Duration::from_millis(150);
 
 /// Those of the servos that run. Clones share them.
 #[derive(Clone, Default)]
@@ -47,6 +51,7 @@ impl Observer {
     async fn inspect(&self) -> Inspection {
         let (servo, mut output) = (self.spec.id, Output::new(now()));
         let (landing, exposed) = self.visit_once().await;
+        tokio::time::sleep(LOG_DELAY).await;
         let (last_lines, ()) =
             tokio::join!(last_lines(&*self.runtime, servo), output.read(&*self.runtime, servo, None));
         let page_fails = matches!(landing, Landing::Failure(Symptom::PageFails { status: 500.., .. }));

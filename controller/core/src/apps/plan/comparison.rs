@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use pontoon_model::{App, Deployment, ProcessName, Release, ReleaseReason};
+use pontoon_model::{App, BuildPurpose, Deployment, ProcessName, Release, ReleaseReason};
 
 use crate::level::SAFE_DEFAULTS;
 use crate::planner::Draft;
@@ -45,6 +45,12 @@ pub(crate) fn is_forced(state: &State, release: &Release) -> bool {
     state.build(build).is_some_and(|build| build.settings.is_forced)
 }
 
+/// A promotion cannot be retried.
+fn was_preview(state: &State, release: &Release) -> bool {
+    let ReleaseReason::Deploy { build } = release.reason else { return false };
+    state.build(build).is_some_and(|build| matches!(build.settings.purpose, Some(BuildPurpose::Side { share: 0, .. })))
+}
+
 pub(super) fn is_pending(draft: &Draft<'_>, app: &App, deployment: &Deployment) -> bool {
     let has_none = draft.observed.verdicts.as_ref().is_some_and(|all| !all.contains_key(&deployment.id));
     has_none && is_compared(&draft.state, app, deployment)
@@ -70,6 +76,7 @@ pub(super) fn objection(draft: &Draft<'_>, app: &App, deployment: &Deployment) -
             format!("run `pontoon finding dismiss {} --app {}`, and deploy again", id, app.name)
         }
         (ReleaseReason::Env { .. }, _) => "repeat it with --stage, and run `pontoon deploy --force`".to_owned(),
+        _ if was_preview(&draft.state, release) => "run `pontoon deploy --force` in its folder".to_owned(),
         _ => format!("`pontoon deploy --retry --force --app {}` overrules this check", app.name),
     };
     let reason = format!("{evidence}. If that is intended, {overrule}");

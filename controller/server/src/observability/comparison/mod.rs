@@ -113,6 +113,7 @@ impl Comparer {
         let before = async { self.inspect(&feed.look(|state| up(state, &deployment.app, live?.deployment))?).await };
         let first = async { self.inspect(&self.until_up(deployment).await).await };
         let ((before, mut seen), mut confirmed_at) = (tokio::join!(before, first), None);
+        let mut was_worse = false;
         loop {
             let (new, state) = (seen?, feed.snapshot());
             let mut severe = symptoms::new_and_severe(before.as_ref(), &new);
@@ -121,9 +122,14 @@ impl Comparer {
             }
             let found = findings::describe(&state, state.app(&deployment.app)?, &severe);
             // The cause comes last.
-            let cause = found.last()?;
+            let cause = found.last();
+            // One look may miss a line of output, so it takes two to clear a release.
+            if !std::mem::replace(&mut was_worse, cause.is_some()) && cause.is_none() {
+                return None;
+            }
             has_doubts.store(true, Ordering::Relaxed);
-            if Instant::now() >= *confirmed_at.get_or_insert_with(|| Instant::now() + CONFIRMED_AFTER) {
+            let is_confirmed = Instant::now() >= *confirmed_at.get_or_insert_with(|| Instant::now() + CONFIRMED_AFTER);
+            if let Some(cause) = cause.filter(|_| is_confirmed) {
                 let all = BTreeSet::from_iter(found.iter().map(|one| one.evidence.as_str()));
                 let than = live.map_or_else(|| "is not safe".into(), |live| format!("is worse than {}", live.release));
                 let evidence =

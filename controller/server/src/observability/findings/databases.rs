@@ -138,6 +138,9 @@ fn how_to_run_migrations(case: &Case<'_>) -> String {
     let release = case.command(&format!("settings set release={}", quoted(known.unwrap_or("COMMAND"))));
     // A command such as `init-db` may drop the tables first, so it must not run with each release.
     let once = format!("create them with the app's own command: `pontoon exec --app {} -- COMMAND`", case.app.name);
+    // `exec` runs the live code, which lacks the migrations of a newer release.
+    let newest = case.state.releases(&case.app.name).next_back().map(|release| release.number);
+    let is_held_back = case.app.live.is_some_and(|live| !case.app.been_live.contains(&newest.unwrap_or(live.release)));
     match (volume, known, case.attached.first()) {
         (Some(volume), Some(_), _) => {
             let migrate =
@@ -160,6 +163,7 @@ fn how_to_run_migrations(case: &Case<'_>) -> String {
                 "Run the app's migrations with {release}, or load its schema with `pontoon db connect {service} <FILE`"
             )
         }
+        (None, None, None) if is_held_back => format!("Run the app's migrations before each release: {release}"),
         (None, None, None) if case.app.live.is_some() => format!("To get its tables, {once}"),
         (None, None, None) => {
             let start = case.command("settings set start='MIGRATE && START'");
