@@ -24,7 +24,8 @@ use crate::rest::Api;
 pub(super) use symptoms::may_stop_release;
 
 /// How long a deployment waits for a look that has shown nothing so far. What that finds later rolls it back.
-const LONGEST_WAIT: Duration = Duration::from_millis(900);
+/// A look usually takes a fraction of a second, but a busy host must not let a bad release through.
+const LONGEST_WAIT: Duration = Duration::from_secs(5);
 /// A symptom must last this long, since some apps open their port before they can serve.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(3);
 const BETWEEN_LOOKS: Duration = Duration::from_millis(500);
