@@ -430,3 +430,13 @@ fn no_new_volume_hides_a_part_of_one_that_has_files() {
         assert_eq!(refusal.is_some_and(|why| why.message.contains("would hide the files")), is_refused, "{path}");
     }
 }
+
+#[test]
+fn the_servo_of_a_promoted_preview_is_the_one_whose_files_are_looked_for() {
+    let mut scene = Scene::new();
+    scene.world.build_beside(&shop(), 0, None).unwrap();
+    scene.converge();
+    scene.run(EndSideRelease { app: shop(), release: ReleaseNumber(2), promote: true });
+    let live = scene.servos().into_iter().find(|servo| servo.release == ReleaseNumber(2)).unwrap();
+    assert_eq!(scene.app().files.last[&ProcessName::web()], (live.id, live.host));
+}

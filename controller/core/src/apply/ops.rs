@@ -294,6 +294,7 @@ impl State {
             app.been_live.insert(row.release);
             let name = app.name.clone();
             self.put_app(app);
+            self.note_promoted_servos(&row);
             if other {
                 self.apply_release_autoscale(&row);
                 self.tell_of_deployment(&row, None);
