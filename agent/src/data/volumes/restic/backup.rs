@@ -14,11 +14,15 @@ use rustic_core::{BackupOptions, Credentials, OpenStatus, ReadSourceEntry, Repos
 
 use super::remote::{Remote, digest, failed};
 use super::{brief, care, nodes, repository};
-use crate::data::volumes::Volumes;
 use crate::data::volumes::capture::{CHANGED, Content, Entry, Kind, View};
+use crate::data::volumes::transfer::WorkFolder;
+use crate::data::volumes::{Roots, Volumes};
+
+use crate::host::new_folder::remove;
 
 /// Some file systems round times down by this much.
 const COARSE_SECONDS: i64 = 2;
+const CACHE: &str = "cache";
 
 /// Returns the message that ends the job.
 pub(super) fn run(
@@ -29,7 +33,24 @@ pub(super) fn run(
 ) -> io::Result<RepositoryMessage> {
     let roots = volumes.paths(&job.folders)?;
     let work = volumes.work_folder(&roots, "snapshots")?;
-    let cache = work.path.join("cache");
+    let attempt = || attempt(volumes, password, job, remote, (&roots, &work));
+    let ended = attempt();
+    if remote.has_failed() || matches!(ended, Ok(RepositoryMessage::Stored { .. })) {
+        return ended;
+    }
+    // The library does not sync its cache, so a power loss can tear that. Only the repository itself shows damage.
+    remove(&work.path.join(CACHE))?;
+    ended.and_then(|_| attempt())
+}
+
+fn attempt(
+    volumes: &Volumes,
+    password: &str,
+    job: &Backup,
+    remote: &Arc<Remote>,
+    (roots, work): (&Roots, &WorkFolder),
+) -> io::Result<RepositoryMessage> {
+    let cache = work.path.join(CACHE);
     let key = match care::prepare(remote, password, job, &cache) {
         Err(error) if !remote.has_failed() => return Ok(RepositoryMessage::Damaged { why: error.to_string() }),
         key => Credentials::Masterkey(key?),
@@ -42,13 +63,13 @@ pub(super) fn run(
         },
         None => {
             // The first one takes long, and the files that change meanwhile would all need room on this host.
-            volumes.read(&job.app, &roots, &work, Reading::Rough, |view| passes.draft(view))?;
+            volumes.read(&job.app, roots, work, Reading::Rough, |view| passes.draft(view))?;
             passes.began.timestamp()
         }
     };
     let mut capture = |since| {
         let mut stored = None;
-        volumes.read_instant(&job.app, &roots, &work, Some(since), |view| match view.is_final() {
+        volumes.read_instant(&job.app, roots, work, Some(since), |view| match view.is_final() {
             true => passes.store(view).map(|snapshot| stored = Some(snapshot)),
             false => passes.draft(view),
         })?;

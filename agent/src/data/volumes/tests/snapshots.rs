@@ -168,6 +168,21 @@ async fn a_snapshot_that_is_interrupted_at_any_request_harms_nothing() {
 }
 
 #[tokio::test]
+async fn a_cache_that_a_power_loss_has_torn_is_not_taken_for_a_damaged_repository() {
+    for tear in ["truncate -s 0", "shred --exact"] {
+        let mut scene = Scene::new("mkdir a; echo 1 >a/file");
+        for _ in 0..2 {
+            scene.back_up().await.unwrap().unwrap();
+        }
+        let torn =
+            sh(&scene.source.volumes.root, &format!("find . -path '*/cache/*' -type f -print -exec {tear} {{}} +"));
+        assert!(torn.contains("index"), "{torn}");
+        scene.back_up().await.unwrap().unwrap();
+        assert_eq!(scene.restored(2, PASSWORD).await.unwrap(), listing(&scene.source.volume(1)));
+    }
+}
+
+#[tokio::test]
 async fn a_damaged_repository_fails_a_restore_and_is_found_by_a_later_snapshot() {
     let largest = "$(ls -S data/*/* | head -1)";
     for (damage, waits, why) in [
