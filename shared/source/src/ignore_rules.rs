@@ -10,7 +10,6 @@ pub use docker::{DockerRules, Scope};
 
 /// Ignore rules in addition to `.gitignore`. They take precedence, so that `!NAME` includes a file that git ignores.
 pub const IGNORE_FILE: &str = ".pontoonignore";
-/// Used if there is no [`IGNORE_FILE`].
 pub const DOCKER_IGNORE_FILE: &str = ".dockerignore";
 /// Longest file of ignore rules, in bytes: people write a few kilobytes. With a `**` in each rule, this length takes
 /// 200 MB of memory.

@@ -48,7 +48,7 @@ impl Packed {
         names.sort_by_key(|name| (is_for_people(name), name.matches('/').count()));
         self.warnings.push(format!(
             "warning: {DOCKER_IGNORE_FILE} leaves no app to build, so the files that only its `*` names are uploaded \
-             unless they look private: {}. To choose what stays out, write a {IGNORE_FILE}, which replaces its rules",
+             unless they look private: {}. To leave out more, name it in {IGNORE_FILE}",
             listed(&names)
         ));
     }
@@ -79,7 +79,8 @@ impl Packed {
         names.sort_by_key(|name| name.ends_with(".png") || name.ends_with(".svg"));
         (!names.is_empty() && !runtime.starts_with("dockerfile")).then(|| {
             format!(
-                "warning: {DOCKER_IGNORE_FILE} leaves out {}, although no Dockerfile is built; a {IGNORE_FILE} replaces its rules",
+                "warning: {DOCKER_IGNORE_FILE} leaves out {}, although no Dockerfile is built; \
+                 a line !NAME in {IGNORE_FILE} brings one back",
                 listed(&names)
             )
         })

@@ -62,14 +62,19 @@ pub enum Object {
     LargeFile { digest: Digest, size: u64 },
 }
 
-/// The warning for a deploy without it.
+/// Why a push is refused.
 impl fmt::Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match self.object {
-            Object::Commit(_) => "is a submodule, whose files are not deployed",
-            Object::LargeFile { .. } => "is in Git LFS, and only a pointer to it is deployed",
+            Object::Commit(_) => "is a submodule, whose files a push does not have",
+            Object::LargeFile { .. } => "is in Git LFS, and a push has only a pointer to it",
         };
-        write!(f, "warning: {} {what}; `pontoon git connect` and `pontoon deploy` include it", self.path.display())
+        write!(
+            f,
+            "{} {what}. `pontoon deploy` and `pontoon git connect` include it; if the app does not need it, add it to \
+             {IGNORE_FILE}",
+            self.path.display()
+        )
     }
 }
 
@@ -82,10 +87,9 @@ struct Part {
     urls: Vec<String>,
 }
 
-enum Rules {
-    None,
-    Own(Gitignore),
-    Docker(Box<DockerRules>),
+struct Rules {
+    own: Gitignore,
+    docker: Option<DockerRules>,
 }
 
 struct Packer<'a> {
@@ -115,7 +119,11 @@ impl Repository<'_> {
         let file = tempfile::Builder::new().prefix("pontoon-source-").suffix(".tar.gz").tempfile_in(temporary)?;
         let mut packer = Packer {
             repository: self,
-            rules: if with_ignored { Rules::None } else { self.rules(wanted, scope)? },
+            rules: if with_ignored {
+                Rules { own: Gitignore::empty(), docker: None }
+            } else {
+                self.rules(wanted, scope)?
+            },
             has_other_manifest: manifest.is_some(),
             large_files: temporary.join(LARGE_FILES),
             output: Builder::new(GzEncoder::new(BufWriter::new(file.reopen()?), Compression::default())),
@@ -153,8 +161,7 @@ impl Repository<'_> {
         output.into_inner()?.finish()?.flush()?;
         let packed = &mut result.packed;
         packed.size = packed.file.as_file().metadata()?.len();
-        if let Rules::Docker(rules) = rules {
-            packed.docker_ignored.clone_from(&packed.ignored);
+        if let Some(rules) = rules.docker {
             packed.warn_about(&rules);
         }
         Ok(result)
@@ -163,12 +170,11 @@ impl Repository<'_> {
     /// The ignore rules at the top of the wanted folder.
     fn rules(&self, wanted: &Wanted, scope: Scope) -> anyhow::Result<Rules> {
         let tree = self.tree(&wanted.commit, wanted.folder.as_deref())?;
-        if let Some(text) = self.small_file(&tree, IGNORE_FILE)? {
-            return rules_of(&text, false).map(Rules::Own).with_context(|| format!("cannot use {IGNORE_FILE}"));
-        }
-        let Some(text) = self.small_file(&tree, DOCKER_IGNORE_FILE)? else { return Ok(Rules::None) };
-        let rules = DockerRules::parse(&text, scope).with_context(|| format!("cannot use {DOCKER_IGNORE_FILE}"))?;
-        Ok(Rules::Docker(Box::new(rules)))
+        let own = rules_of(&self.small_file(&tree, IGNORE_FILE)?.unwrap_or_default(), false);
+        let own = own.with_context(|| format!("cannot use {IGNORE_FILE}"))?;
+        let docker =
+            self.small_file(&tree, DOCKER_IGNORE_FILE)?.map(|text| DockerRules::parse(&text, own.clone(), scope));
+        Ok(Rules { own, docker: docker.transpose().with_context(|| format!("cannot use {DOCKER_IGNORE_FILE}"))? })
     }
 
     fn small_file(&self, tree: &str, file: &str) -> anyhow::Result<Option<String>> {
@@ -183,11 +189,8 @@ impl Repository<'_> {
 
 impl Packer<'_> {
     fn is_ignored(&self, path: &Path, is_folder: bool) -> bool {
-        match &self.rules {
-            Rules::None => false,
-            Rules::Own(rules) => leave_out(rules, path, is_folder),
-            Rules::Docker(rules) => path.as_os_str() != FLY_FILE && rules.leave_out(path, is_folder),
-        }
+        let of_docker = self.rules.docker.as_ref().filter(|_| path.as_os_str() != FLY_FILE);
+        leave_out(&self.rules.own, path, is_folder) || of_docker.is_some_and(|rules| rules.leave_out(path, is_folder))
     }
 
     fn add_files(&mut self, part: &Part) -> anyhow::Result<()> {
@@ -222,6 +225,8 @@ impl Packer<'_> {
             return Ok(());
         }
         if self.is_ignored(&path, kind.is_dir()) {
+            let is_own = leave_out(&self.rules.own, &path, kind.is_dir());
+            self.result.packed.docker_ignored.extend((!is_own).then(|| path.clone()));
             self.result.packed.ignored.push(path);
             return Ok(());
         }

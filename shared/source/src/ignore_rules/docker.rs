@@ -31,18 +31,21 @@ pub struct DockerRules {
     all: Gitignore,
     /// Without rules such as `*`, which say nothing about a particular file.
     specific: Gitignore,
+    /// Those of `.pontoonignore`, whose `!NAME` brings a file back.
+    own: Gitignore,
     scope: Scope,
 }
 
 impl DockerRules {
-    pub fn parse(text: &str, scope: Scope) -> Result<Self, ignore::Error> {
+    pub fn parse(text: &str, own: Gitignore, scope: Scope) -> Result<Self, ignore::Error> {
         let is_specific = |line: &&str| !line.trim().trim_start_matches("./").trim_matches(['*', '/']).is_empty();
         let specific = Vec::from_iter(text.trim_start_matches('\u{feff}').split(['\n', '\r']).filter(is_specific));
-        Ok(Self { all: rules_of(text, true)?, specific: rules_of(&specific.join("\n"), true)?, scope })
+        Ok(Self { all: rules_of(text, true)?, specific: rules_of(&specific.join("\n"), true)?, own, scope })
     }
 
     pub fn leave_out(&self, path: &Path, is_folder: bool) -> bool {
         leave_out(&self.all, path, is_folder)
+            && !self.is_brought_back(path, is_folder)
             && match self.scope {
                 Scope::Everything => true,
                 Scope::PrivateFiles => leave_out(&self.specific, path, is_folder) || looks_private(path, is_folder),
@@ -52,7 +55,13 @@ impl DockerRules {
 
     /// Whether a file that is packed would be left out for a Dockerfile.
     pub fn is_overruled(&self, file: &Path) -> bool {
-        self.scope == Scope::PrivateFiles && leave_out(&self.all, file, false)
+        self.scope == Scope::PrivateFiles && leave_out(&self.all, file, false) && !self.is_brought_back(file, false)
+    }
+
+    /// Any folder may hold such a file.
+    fn is_brought_back(&self, path: &Path, is_folder: bool) -> bool {
+        let rule = || self.own.matched_path_or_any_parents(path, is_folder);
+        self.own.num_whitelists() > 0 && (is_folder || rule().is_whitelist())
     }
 }
 
@@ -86,7 +95,7 @@ mod tests {
             ("**", "app.db config/secrets.yml secrets/db", "src/keys/Token.java public/logo.png"),
             ("*\n**/odd.py\ndrafts", "shop/odd.py drafts/a.html", "shop/app.py"),
         ] {
-            let rules = DockerRules::parse(text, Scope::PrivateFiles).unwrap();
+            let rules = DockerRules::parse(text, Gitignore::empty(), Scope::PrivateFiles).unwrap();
             left_out.split(' ').for_each(|path| assert!(rules.leave_out(path.as_ref(), false), "{text}: {path}"));
             packed.split(' ').for_each(|path| assert!(!rules.leave_out(path.as_ref(), false), "{text}: {path}"));
         }

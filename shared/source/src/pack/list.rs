@@ -26,9 +26,9 @@ pub struct Listed {
     pub warnings: Vec<String>,
 }
 
-/// Ignore rules come from `.gitignore` files, up to the root of the repository, and from `.pontoonignore`, or `.dockerignore` if there is
-/// none. Files that git tracks are packed even if `.gitignore` names them, and so are `settings` even if `.dockerignore` does.
-/// `scope` says how much of `.dockerignore` counts.
+/// Ignore rules come from `.gitignore` files, up to the root of the repository, and from `.pontoonignore` and
+/// `.dockerignore`. Files that git tracks are packed even if `.gitignore` names them, and so are `settings` even if
+/// `.dockerignore` does. `scope` says how much of `.dockerignore` counts.
 pub fn list(folder: &Path, origin: Origin, scope: Scope, settings: &'static [&str]) -> Result<Listed, ignore::Error> {
     let is_local = origin == Origin::Local;
     let has_repository = |path: PathBuf| path.ancestors().any(|path| path.join(".git").exists());
@@ -169,11 +169,13 @@ pub(super) fn emptied_by(folder: &Path) -> Option<&'static str> {
 
 fn docker_rules(folder: &Path, scope: Scope) -> Result<Option<DockerRules>, ignore::Error> {
     let path = folder.join(DOCKER_IGNORE_FILE);
-    if scope == Scope::Nothing || folder.join(IGNORE_FILE).exists() || !path.is_file() {
+    if scope == Scope::Nothing || !path.is_file() {
         return Ok(None);
     }
     let text = fs::read(&path).map_err(ignore::Error::from)?;
-    let rules = DockerRules::parse(&pontoon_kit::text::decode_lossy(&text), scope);
+    // `check_rules` has refused one that cannot be read.
+    let own = rules_of(&fs::read_to_string(folder.join(IGNORE_FILE)).unwrap_or_default(), false)?;
+    let rules = DockerRules::parse(&pontoon_kit::text::decode_lossy(&text), own, scope);
     rules.map(Some).map_err(|error| ignore::Error::WithPath { path, err: error.into() })
 }
 

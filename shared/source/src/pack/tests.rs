@@ -143,7 +143,7 @@ fn installed_packages_are_left_out_and_listed() {
 }
 
 #[test]
-fn dockerignore_is_used_without_a_pontoonignore() {
+fn dockerignore_counts_except_for_what_pontoonignore_brings_back() {
     let folder = tree(&[
         (".dockerignore", "\u{feff}# all but\r\n*\r\n!src\r\n!*.json\r\n**/*.log\r\n"),
         ("Dockerfile", ""),
@@ -157,8 +157,9 @@ fn dockerignore_is_used_without_a_pontoonignore() {
     let files = |packed: &Packed| names(packed).into_iter().filter(|name| name.contains('.')).collect::<Vec<_>>();
     assert_eq!(files(&pack_all(folder.path())), ["package.json", "pontoon.toml", "src/app.js", "src/lib/x.js"]);
     write(folder.path(), &[(IGNORE_FILE, "src/lib\n")]);
-    let ours = [".dockerignore", ".pontoonignore", "README.md", "package.json", "pontoon.toml", "src/app.js"];
-    assert_eq!(files(&pack_all(folder.path())), ours);
+    assert_eq!(files(&pack_all(folder.path())), ["package.json", "pontoon.toml", "src/app.js"]);
+    write(folder.path(), &[(IGNORE_FILE, "src/lib\n!docs/a/\n"), ("docs/a/b.md", ""), ("docs/c.md", "")]);
+    assert_eq!(files(&pack_all(folder.path())), ["docs/a/b.md", "package.json", "pontoon.toml", "src/app.js"]);
 }
 
 fn text(packed: &Packed, name: &str) -> String {

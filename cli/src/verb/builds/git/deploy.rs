@@ -44,7 +44,13 @@ pub(super) fn packed(id: &str) -> anyhow::Result<Packed> {
     let [folder, manifest] = ["PONTOON_GIT_DIR", "PONTOON_GIT_MANIFEST"].map(|name| std::env::var(name).ok());
     let wanted = Wanted { commit: id.to_owned(), folder, manifest, with_ignored: is_project() };
     let PackedCommit { mut packed, missing } = HERE.pack(&wanted, &std::env::temp_dir())?;
-    packed.warnings.drain(..).chain(missing.iter().map(ToString::to_string)).for_each(|warning| output::note(&warning));
+    packed.warnings.drain(..).for_each(|warning| output::note(&warning));
+    match missing.first() {
+        // A project's ignore files are only applied to its build contexts.
+        Some(first) if is_project() => output::note(&format!("warning: {first}")),
+        Some(first) => anyhow::bail!("{first}"),
+        None => {}
+    }
     Ok(packed)
 }
 
