@@ -14,6 +14,8 @@ pub struct Note {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
+    /// Its files say that strangers must not reach it.
+    Private,
     /// The app is less protected than its files say.
     Protection,
     /// A script does not run.
@@ -23,6 +25,15 @@ enum Kind {
 }
 
 impl Note {
+    pub(crate) fn private(text: String) -> Self {
+        Self { kind: Kind::Private, text }
+    }
+
+    /// What shows that the app was closed to strangers where it ran before.
+    pub fn why_private(&self) -> Option<&str> {
+        (self.kind == Kind::Private).then_some(&self.text)
+    }
+
     pub(crate) fn protection(text: String) -> Self {
         Self { kind: Kind::Protection, text }
     }

@@ -9,7 +9,7 @@ use pontoon_core::{Command, Reply, State, check_env_value, level};
 use pontoon_model::{
     self as model, AppName, BlobRef, BuildId, CanaryPlan, CollectMap, Digest, PreviewPlan, ReleaseSettings,
 };
-use pontoon_source::{Detected, History, Inspection, fitting};
+use pontoon_source::{Detected, History, Inspection, Note, fitting};
 
 use super::source::{examine, history};
 use super::variables;
@@ -135,6 +135,9 @@ impl Builder {
             }
         }
         variables::check(state, app, &detected, wanted.preview.as_ref())?;
+        if !wanted.force {
+            check_stays_private(state, app, &detected)?;
+        }
         if wanted.beside.is_none() {
             check_web(state, app, &files, &detected)?;
             check_something_runs(state, app, &detected)?;
@@ -242,6 +245,20 @@ fn check_no_own_steps(detected: &Detected) -> ApiResult<()> {
             Err(ApiError::conflict(level::refusal("a command, hooks or assets under [build]", level::PLATFORM_FILES)))
         }
     }
+}
+
+/// Refuses to publish an app for the first time whose former server kept strangers out.
+fn check_stays_private(state: &State, app: &AppName, detected: &Detected) -> ApiResult<()> {
+    let Some(why) = detected.notes.iter().find_map(Note::why_private) else { return Ok(()) };
+    let (access, _) = state.edge().access_of(app);
+    let is_closed = access.login.is_some() || access.members || !access.allow_from.is_empty();
+    if is_closed || state.live_release(app).is_some() || detected.manifest.turns_web_off() {
+        return Ok(());
+    }
+    Err(ApiError::conflict(format!(
+        "{app} would be open to everybody: {why}. Give it a password with `pontoon http auth`, and deploy again; or \
+         deploy with --force if it may be public"
+    )))
 }
 
 /// Refuses a source that would remove the running `web`, unless it says so.

@@ -136,3 +136,21 @@ async fn an_app_from_heroku_waits_for_its_variables_and_generates_its_secret_onc
     assert_eq!(first["KEY"].as_str().unwrap().len(), 64);
     assert_eq!((start().await.0, env().await), (200, first));
 }
+
+#[tokio::test]
+async fn a_site_that_had_a_password_goes_public_only_by_force() {
+    let (api, shop) = (Fixture::start().await, parsed("shop"));
+    api.until_newest_level().await;
+    api.run(create_app("shop")).await;
+    for (file, text, usual) in [
+        ("Staticfile.auth", "me:hash", 409),
+        ("team/.htaccess", "AuthType Basic\r\n  authuserfile /etc/users\r\n", 409),
+        (".htaccess", "# AuthUserFile /etc/users\nRewriteEngine On", 200),
+    ] {
+        let (_, source) = api.upload("shop", archive(&[("index.html", ""), (file, text)])).await;
+        for (force, status) in [(false, usual), (true, 200)] {
+            let wanted = from_json(json!({"source": source["digest"], "force": force}));
+            assert_eq!(api.run(call::start_build(&shop, &wanted)).await.0, status, "{file}");
+        }
+    }
+}

@@ -163,6 +163,11 @@ impl ProcessName {
         Self(EcoString::inline("web"))
     }
 
+    /// The process type of a service, which only links reach.
+    pub fn server() -> Self {
+        Self(EcoString::inline("server"))
+    }
+
     /// The process type that takes TCP connections other than HTTP.
     pub fn tcp() -> Self {
         Self(EcoString::inline("tcp"))

@@ -562,3 +562,13 @@ fn the_name_of_an_app_chooses_its_program_without_a_manifest() {
     let detected = detect(&files, &History { app: "pad".parse().ok(), ..History::default() }).unwrap();
     assert_eq!(detected.processes[&ProcessName::web()].command, "bin/pad");
 }
+
+#[test]
+fn a_service_with_only_a_dockerfile_is_private_unless_it_has_been_public() {
+    let manifest = "[service]\nkind = \"search\"\nvariable = \"SEARCH_URL\"\nurl = \"http://{host}:7700\"\n";
+    let files = Inspection::from_files(&[("Dockerfile", "FROM search\nCMD search"), ("pontoon.toml", manifest)]);
+    for (live_has_web, process) in [(None, "server"), (Some(false), "server"), (Some(true), "web")] {
+        let detected = detect(&files, &History { live_has_web, ..History::default() }).unwrap();
+        assert_eq!(Vec::from_iter(detected.processes.keys().map(ProcessName::as_str)), [process]);
+    }
+}

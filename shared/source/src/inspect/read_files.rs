@@ -107,7 +107,7 @@ pub(super) fn is_read(path: &str) -> bool {
         || (is_of_member(path) && !path.contains("node_modules/"))
         || is_dotnet_project(path)
         || path == DOTNET_PROPERTIES
-        || ["go.mod", "Cargo.toml"].contains(&path.rsplit('/').next().unwrap_or(path))
+        || ["go.mod", "Cargo.toml", ".htaccess"].contains(&path.rsplit('/').next().unwrap_or(path))
         || path.split_once('/').is_some_and(|(_, name)| IN_PYTHON_FOLDER.contains(&name))
         || (path.ends_with(".py") && path.contains("settings/") && path.matches('/').count() < 3)
         || may_be_build_script(path)

@@ -129,7 +129,7 @@ fn processes(all: Node, web: Option<String>, draft: &mut Draft<'_>) -> anyhow::R
     if all.is_empty() {
         if web.is_none() {
             draft.note(
-                Note::protection,
+                Note::private,
                 "the app has no HTTP service on Fly, but here it gets requests; see `pontoon http auth`",
             );
         }

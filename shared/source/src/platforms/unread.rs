@@ -12,8 +12,7 @@ const MANIFEST: &str = "write its settings to pontoon.toml";
 const IGNORE: &str = "copy its rules to .pontoonignore";
 
 /// They may keep visitors out, or keep files from being published.
-const PROTECTING: [Row; 14] = [
-    ("Staticfile.auth", "Cloud Foundry", ACCESS),
+const PROTECTING: [Row; 13] = [
     ("static.json", "Heroku", ACCESS),
     ("netlify.toml", "Netlify", ACCESS),
     ("_headers", "Netlify", ACCESS),
@@ -71,15 +70,15 @@ pub(crate) fn notes(files: &Inspection, language: &str, is_site: bool) -> Vec<No
     if ["dockerfile", "image", "buildpack"].contains(&language) {
         return notes;
     }
+    notes.extend(of(&[("Staticfile.auth", "Cloud Foundry", ACCESS)], Note::private));
     notes.extend(of(&PROTECTING, Note::protection));
     if is_site || language == "static" {
         notes.extend(of(&OF_SERVERS, Note::protection));
         let apache: Vec<_> = files.paths().filter(|path| path.rsplit('/').next() == Some(".htaccess")).collect();
         if !apache.is_empty() {
-            let apache = listed(&apache);
-            notes.push(Note::protection(format!(
-                "the rules and passwords of {apache} are for Apache, and do not apply; {ACCESS}"
-            )));
+            let is_closed = apache.iter().filter_map(|path| files.text(path)).any(asks_for_password);
+            let (apache, kind) = (listed(&apache), if is_closed { Note::private } else { Note::protection });
+            notes.push(kind(format!("the rules and passwords of {apache} are for Apache, and do not apply; {ACCESS}")));
         }
     }
     for script in [".profile", ".profile.d"].into_iter().filter(|path| is_there(path)) {
@@ -89,4 +88,9 @@ pub(crate) fn notes(files: &Inspection, language: &str, is_site: bool) -> Vec<No
         )));
     }
     notes
+}
+
+fn asks_for_password(htaccess: &str) -> bool {
+    let mut directives = htaccess.lines().filter_map(|line| line.split_whitespace().next());
+    directives.any(|name| name.eq_ignore_ascii_case("AuthUserFile"))
 }
