@@ -133,6 +133,17 @@ fn a_new_data_folder_stops_only_an_unattended_update() {
 }
 
 #[test]
+fn an_image_that_has_given_up_its_data_folder_stops_every_update() {
+    let mut world = world(true);
+    let id = start_by_hand(&mut world);
+    assert_eq!(run_to_end(&mut world, id, DECLARING).stop, None);
+    let id = start_by_hand(&mut world);
+    let stop = run_to_end(&mut world, id, MOVED).stop;
+    assert!(matches!(&stop, Some(Stop::Failed { reason, .. }) if reason.contains("instead of /data")), "{stop:?}");
+    assert_eq!(live_digest(&world), DECLARING);
+}
+
+#[test]
 fn a_migration_runs_before_the_app_that_needs_it() {
     let mut world = project(&[("wiki", "web", &["z-migrate"]), ("z-migrate", "release", &[])]);
     let id = start(&mut world);

@@ -53,6 +53,9 @@ pub(super) fn follow_pull(state: &State, operation: &Operation, app: &AppName, b
     if build.bundle().is_none() {
         return follow_build(state, build);
     }
+    if let Some(why) = warnings::moved_data(state, operation) {
+        return fail(Cause::Warning, why);
+    }
     let warnings = warnings(state, operation);
     if operation.plan.author == Author::Cluster && !warnings.is_empty() {
         return fail(Cause::Warning, warnings.join(". "));

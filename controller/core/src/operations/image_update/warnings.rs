@@ -24,22 +24,38 @@ pub fn warnings(state: &State, operation: &Operation) -> Vec<String> {
     all
 }
 
+/// Why nobody may update to a pulled image: it may no longer read its volumes.
+pub(super) fn moved_data(state: &State, operation: &Operation) -> Option<String> {
+    pulls(operation).find_map(|(app, begun)| {
+        let build = state.build(begun.build?)?;
+        let (before, settings) = (&build.settings, &state.release_of_build(app, build.id)?.settings);
+        let new = settings.data_folders.iter().flatten().find(|path| may_replace_volumes(before, path))?;
+        let is_declared = |path: &String| settings.data_folders.iter().flatten().any(|folder| folder == path);
+        let former =
+            before.data_folders.iter().flatten().find(|path| before.has_mount_at(path) && !is_declared(path))?;
+        Some(format!(
+            "the new image of {app} keeps files in {new} instead of {former}, so it would start without its data. Read \
+             its release notes, mount the volume at {new} if they say so, and deploy it; a compose file needs --pull"
+        ))
+    })
+}
+
+fn may_replace_volumes(before: &ReleaseSettings, path: &String) -> bool {
+    !before.has_mount_at(path) && !before.data_folders.iter().flatten().any(|known| known == path)
+}
+
 /// `before` are the settings of the previous image.
 fn of_data_folders(before: &ReleaseSettings, Release { app, settings, .. }: &Release) -> Vec<String> {
     let mounted = Vec::from_iter(before.volumes.values().map(|volume| volume.path.as_str())).join(", ");
     let moved = |path: &String| {
-        if mounted.is_empty() || before.data_folders.iter().flatten().any(|known| known == path) {
+        if mounted.is_empty() || !may_replace_volumes(before, path) {
             return String::new();
         }
         format!(". If it no longer reads {mounted}, it starts without its data; mount that volume at {path} instead")
     };
-    let lost = data_folders::without_mount(settings).into_iter().map(|path| {
-        format!(
-            "the new image of {app} keeps files in {path}, which is not a volume, so every deploy and restart deletes \
-             them{}",
-            moved(&path)
-        )
-    });
+    let lost = data_folders::without_mount(settings)
+        .into_iter()
+        .map(|path| format!("the new image of {app} keeps files in {path}, which is not a volume{}", moved(&path)));
     let added = settings.volumes.iter().filter(|(name, _)| !before.volumes.contains_key(*name));
     let empty = added.map(|(_, volume)| {
         let path = &volume.path;
