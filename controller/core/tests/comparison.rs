@@ -112,17 +112,47 @@ fn the_healthcheck_of_an_image_counts_unless_the_app_has_a_check_or_is_forced() 
     }
 }
 
+/// The running servos of a release, and whether their files count.
+fn servos_of(world: &World, release: ReleaseNumber) -> Vec<(ServoId, bool)> {
+    let shop = name("shop");
+    let own = world.state.servos_of(&shop).filter(|servo| servo.release == release && servo.desired.is_run());
+    own.map(|servo| (servo.id, world.state.keeps_files_for(servo).is_some())).collect()
+}
+
 #[test]
-fn what_a_preview_writes_counts_only_once_it_gets_visitors() {
+fn visitors_never_get_the_servos_of_a_preview_and_only_their_files_count() {
+    let (app, release) = (name::<AppName>("shop"), ReleaseNumber(2));
+    let canary = SetSideRelease { app: app.clone(), release, share: 10, count: None };
+    let promotion = EndSideRelease { app: app.clone(), release, promote: true };
+    for command in [Command::from(canary), promotion.into()] {
+        let mut world = world();
+        world.build_beside(&app, 0, None).unwrap();
+        world.converge();
+        let [(tested, false)] = servos_of(&world, release)[..] else { panic!("its files count") };
+        world.apply(command).unwrap();
+        world.converge();
+        assert_eq!(judge(&mut world, Verdict::Passed), None);
+        assert!(matches!(servos_of(&world, release)[..], [(servo, true)] if servo != tested));
+    }
+}
+
+#[test]
+fn what_a_preview_of_a_former_release_writes_does_not_count() {
     let mut world = world();
-    world.build_beside(&name("shop"), 0, None).unwrap();
+    deploy(&mut world, ReleaseSettings { is_forced: true, ..ReleaseSettings::default() });
+    let release = ReleaseNumber(1);
+    world.apply(SetSideRelease { app: name("shop"), release, share: 0, count: None }).unwrap();
     world.converge();
-    let release = ReleaseNumber(2);
-    let is_kept = |world: &World| {
-        let servo = world.state.servos_of(&name("shop")).find(|servo| servo.release == release).unwrap();
-        world.state.keeps_files_for(servo).is_some()
-    };
-    assert!(!is_kept(&world));
-    world.apply(SetSideRelease { app: name("shop"), release, share: 10, count: None }).unwrap();
-    assert!(is_kept(&world));
+    assert!(matches!(servos_of(&world, release)[..], [(_, false)]));
+}
+
+#[test]
+fn a_release_that_nobody_could_look_at_goes_live_with_a_record_of_that() {
+    for (verdict, is_unchecked) in [(Verdict::Passed, false), (Verdict::Unchecked, true)] {
+        let mut world = world();
+        deploy(&mut world, ReleaseSettings::default());
+        assert_eq!((judge(&mut world, verdict), live(&world)), (None, 2));
+        let id = world.state.app(&name("shop")).unwrap().live.unwrap().deployment;
+        assert_eq!(world.state.deployment(id).unwrap().is_unchecked, is_unchecked);
+    }
 }

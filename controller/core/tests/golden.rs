@@ -1350,6 +1350,7 @@ fn commands_with_later_fields() -> Vec<Command> {
         StartVolumeTask::new(app(), VolumeAction::Failover { lossless: true }).into(),
         ApplyPlan { ops: replication_ops() }.into(),
         ApplyPlan { ops: project_ops() }.into(),
+        ApplyPlan { ops: vec![Op::SkipComparison { deployment: DeploymentId(6), version: 7 }] }.into(),
         ChangePool { name: "rented".into(), change: PoolChange::SoldOut { error: "why".into() }, why: String::new() }
             .into(),
         StartVolumeTask {
@@ -1648,6 +1649,8 @@ fn golden_bytes_of_every_row() {
         superseded_by: None,
         replaces_unhealthy: false,
         adopted: [].into(),
+        is_preview: false,
+        is_unchecked: false,
         base_images: BaseImages::Current,
     };
     row(&mut text, "Deployment", &deployment);
@@ -1658,6 +1661,8 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "Deployment.replaces_unhealthy", &Deployment { replaces_unhealthy: true, ..deployment.clone() });
     let writable = Some([name("db")].into());
     row(&mut text, "Deployment.writable", &Deployment { writable, ..deployment.clone() });
+    row(&mut text, "Deployment.is_preview", &Deployment { is_preview: true, ..deployment.clone() });
+    row(&mut text, "Deployment.is_unchecked", &Deployment { is_unchecked: true, ..deployment.clone() });
     rows_of_adoption(&mut text, &deployment);
     row(&mut text, "Deployment.restore_point", &Deployment { restore_point: Some(Timestamp(5)), ..deployment.clone() });
     let phase = Phase::Releasing { servo: Some(ServoId(3)) };

@@ -29,6 +29,7 @@ fn op_text(op: &Op) -> String {
         Op::QueueBuild { build, .. } => format!("queue {build} again"),
         Op::FailBuild { build, reason, .. } => format!("fail {build}: {reason}"),
         Op::MixDeployment { deployment, .. } => format!("replace in turns for {deployment}"),
+        Op::SkipComparison { deployment, .. } => format!("skip the comparison of {deployment}"),
         Op::SwitchDeployment { deployment, .. } => format!("switch to {deployment}"),
         Op::FinishDeployment { deployment, .. } => format!("finish {deployment}"),
         Op::FailDeployment { deployment, reason, .. } => format!("fail {deployment}: {reason}"),

@@ -322,6 +322,7 @@ impl State {
         if to == level::SAFE_DEFAULTS {
             // From now on the edge table has the redirects to HTTPS.
             self.change_edge(|_| ());
+            self.mark_running_previews();
             // Apps that exist may need their host or its network.
             self.header.default_network = (self.apps.is_empty() && self.trash.is_empty()).then(Default::default);
         }

@@ -61,6 +61,11 @@ impl State {
                     state.put_deployment(row);
                 })
             }
+            Op::SkipComparison { deployment, version } => {
+                self.change_deployment(*deployment, *version, |state, row| {
+                    state.put_deployment(Deployment { is_unchecked: true, ..row });
+                })
+            }
             Op::SwitchDeployment { deployment, version } => {
                 let ready = self.deployments.get(deployment).is_some_and(|row| rollout::is_ready(self, row));
                 ready && self.change_deployment(*deployment, *version, Self::switch)
@@ -294,7 +299,6 @@ impl State {
             app.been_live.insert(row.release);
             let name = app.name.clone();
             self.put_app(app);
-            self.note_promoted_servos(&row);
             if other {
                 self.apply_release_autoscale(&row);
                 self.tell_of_deployment(&row, None);

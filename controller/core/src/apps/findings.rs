@@ -40,7 +40,10 @@ impl State {
     /// See [`pontoon_model::ServoSpec::keeps_files_for`]. What a preview has written must not reach the live app.
     pub fn keeps_files_for(&self, servo: &Servo) -> Option<AppId> {
         let (app, settings) = (self.app(&servo.app)?, &self.release(&servo.app, servo.release)?.settings);
-        let is_preview = settings.preview.is_some() && !app.been_live.contains(&servo.release);
+        let is_preview = match self.feature_level() >= ADOPTION {
+            true => self.deployment(servo.deployment).is_some_and(|row| row.is_preview),
+            false => settings.preview.is_some() && !app.been_live.contains(&servo.release),
+        };
         let has_users_files = servo.one_off.is_none() && settings.service.is_none() && !is_preview;
         (has_users_files && self.feature_level() >= FINDINGS).then_some(app.id)
     }

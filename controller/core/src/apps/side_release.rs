@@ -36,12 +36,20 @@ impl State {
             if app.deployment.is_some() && all[at].deployment() == app.deployment {
                 return Err(Rejected::conflict(format!("{release} of {name} is already being rolled out")));
             }
+            let Some(tested) = all[at].deployment().filter(|id| *share > 0 && self.has_test_servos(*id)) else {
+                (all[at].share, all[at].count) = (*share, *count);
+                if let Some(id) = all[at].deployment().filter(|_| *share > 0) {
+                    self.mark_as_preview(id, false);
+                }
+                self.put_side_releases(name, all);
+                return Ok(Reply::Done);
+            };
+            self.stop_side_release(name, tested, "it became a canary");
+            let deployment = self.deploy_side_release(name, *release, Phase::Starting, *share);
+            all[at].what = SideReleaseOrigin::Release { number: *release, deployment, serving: false };
             (all[at].share, all[at].count) = (*share, *count);
             self.put_side_releases(name, all);
-            if *share > 0 {
-                self.drop_empty_plan(name, *release);
-            }
-            return Ok(Reply::Done);
+            return Ok(Reply::Deployment(deployment));
         }
         let row = self.release(name, *release).cloned().ok_or_else(|| {
             Rejected::not_found(format!("{name} has no release {release}; `pontoon release list` lists its releases"))
@@ -50,11 +58,8 @@ impl State {
         refuse_beside(name, &row.settings)?;
         self.check_room(name, all.len())?;
         self.check_own_host(name, *release)?;
-        if *share > 0 {
-            self.drop_empty_plan(name, *release);
-        }
         // Its release command ran when the release was made, or waits for its promotion.
-        let deployment = self.deploy_side_release(name, *release, Phase::Starting);
+        let deployment = self.deploy_side_release(name, *release, Phase::Starting, *share);
         let what = SideReleaseOrigin::Release { number: *release, deployment, serving: false };
         all.push(SideRelease {
             what,
@@ -97,10 +102,12 @@ impl State {
                  deploy it again"
             )));
         }
-        if self.is_unmigrated(&app, *release) {
-            // Servos that have started before the migration may have cached the former schema.
+        if self.has_test_servos(deployment) {
             self.stop_side_release(name, deployment, "it was promoted");
-            return Ok(Reply::Deployment(self.deploy_release(name, *release)));
+            return Ok(Reply::Deployment(match self.is_unmigrated(&app, *release) {
+                true => self.deploy_release(name, *release),
+                false => self.begin_deployment(name, *release, Phase::Starting),
+            }));
         }
         self.supersede(&app, deployment);
         if let Some(row) = self.deployments.get(&deployment).cloned() {
@@ -110,7 +117,7 @@ impl State {
                 Phase::Releasing { .. } => row.phase.clone(),
                 _ => Phase::Starting,
             };
-            self.put_deployment(Deployment { phase, started_at, ..Deployment::clone(&row) });
+            self.put_deployment(Deployment { phase, started_at, is_preview: false, ..Deployment::clone(&row) });
         }
         if let Some(app) = self.apps.get(name).cloned() {
             self.put_app(App { deployment: Some(deployment), ..App::clone(&app) });
@@ -139,19 +146,17 @@ impl State {
         app.releases_made += 1;
         release.number = ReleaseNumber(app.releases_made);
         let (name, number) = (app.name.clone(), release.number);
-        if self.feature_level() >= SAFE_DEFAULTS && !self.is_for_canary(&name, build) {
-            // It marks what its servos write as test data.
-            release.settings.preview.get_or_insert_default();
-        }
+        let is_of_build = |one: &&SideRelease| one.what == SideReleaseOrigin::Build(build);
+        let share = self.edge.beside_of(&name).iter().find(is_of_build).map_or(0, |one| one.share);
         self.put_app(app);
         self.put_release(release.clone());
         let mut phase = self.first_phase(&name, number);
-        if phase != Phase::Starting && !self.may_migrate(build, &release) {
+        if phase != Phase::Starting && self.is_preview_share(share) && !self.may_migrate(&release) {
             release.settings.preview.get_or_insert_default().is_unmigrated = true;
             self.put_release(release);
             phase = Phase::Starting;
         }
-        let deployment = self.deploy_side_release(&name, number, phase);
+        let deployment = self.deploy_side_release(&name, number, phase, share);
         let mut all = self.edge.beside_of(&name).to_vec();
         for beside in all.iter_mut().filter(|beside| beside.what == SideReleaseOrigin::Build(build)) {
             beside.what = SideReleaseOrigin::Release { number, deployment, serving: false };
@@ -165,25 +170,35 @@ impl State {
         Reply::Release { number, deployment }
     }
 
-    fn is_for_canary(&self, app: &AppName, build: BuildId) -> bool {
-        self.edge.beside_of(app).iter().any(|one| one.what == SideReleaseOrigin::Build(build) && one.share > 0)
+    /// Below this level, previews are treated like canaries.
+    fn is_preview_share(&self, share: u8) -> bool {
+        share == 0 && self.feature_level() >= SAFE_DEFAULTS
     }
 
-    /// For a preview that gets visitors, whose files count from then on.
-    fn drop_empty_plan(&mut self, app: &AppName, number: ReleaseNumber) {
-        let Some(release) = self.release(app, number).filter(|_| self.feature_level() >= SAFE_DEFAULTS) else { return };
-        let mut release = Release::clone(release);
-        let plan = release.settings.preview.take_if(|plan| plan.own_variables.is_empty() && plan.processes.is_empty());
-        if plan.is_some() {
-            self.put_release(release);
+    /// Such servos are replaced before the release gets visitors. There are none while its release command runs.
+    fn has_test_servos(&self, id: DeploymentId) -> bool {
+        self.deployment(id).is_some_and(|row| row.is_preview && !matches!(row.phase, Phase::Releasing { .. }))
+    }
+
+    fn mark_as_preview(&mut self, id: DeploymentId, is_preview: bool) {
+        if let Some(row) = self.deployment(id).filter(|row| row.is_preview != is_preview) {
+            self.put_deployment(Deployment { is_preview, ..Deployment::clone(row) });
         }
     }
 
-    /// A preview must not change the live release's databases unasked. A canary needs their new schema.
-    fn may_migrate(&self, build: BuildId, release: &Release) -> bool {
-        if self.feature_level() < SAFE_DEFAULTS || self.is_for_canary(&release.app, build) {
-            return true;
+    /// For those that began below [`SAFE_DEFAULTS`].
+    pub(crate) fn mark_running_previews(&mut self) {
+        let of_app = |app: &App| {
+            let all = self.edge.beside_of(&app.name).iter().filter(|one| one.share == 0);
+            Vec::from_iter(all.filter_map(SideRelease::deployment).filter(|id| app.deployment != Some(*id)))
+        };
+        for id in Vec::from_iter(self.apps.values().flat_map(|app| of_app(app))) {
+            self.mark_as_preview(id, true);
         }
+    }
+
+    /// A preview must not change the live release's databases unasked.
+    fn may_migrate(&self, release: &Release) -> bool {
         let Some(plan) = &release.settings.preview else { return false };
         let links = self.links.get(&release.app).into_iter().flat_map(|row| row.links.values());
         let has_schema = |link: &&Link| self.service(&link.app).is_some_and(|service| service.kind != "valkey");
@@ -206,7 +221,7 @@ impl State {
         self.end_side_releases(app, "its build failed", |beside| beside.what == SideReleaseOrigin::Build(build));
     }
 
-    fn deploy_side_release(&mut self, app: &AppName, release: ReleaseNumber, phase: Phase) -> DeploymentId {
+    fn deploy_side_release(&mut self, app: &AppName, release: ReleaseNumber, phase: Phase, share: u8) -> DeploymentId {
         let id = DeploymentId(self.next_id());
         let (app, started_at) = (app.clone(), self.header.time);
         self.put_deployment(Deployment {
@@ -215,6 +230,8 @@ impl State {
             superseded_by: None,
             replaces_unhealthy: false,
             adopted: Default::default(),
+            is_preview: self.is_preview_share(share),
+            is_unchecked: false,
             base_images: pontoon_model::BaseImages::Current,
             user: self.actor.clone(),
             id,

@@ -435,6 +435,8 @@ impl State {
             superseded_by: None,
             replaces_unhealthy,
             adopted: BTreeMap::new(),
+            is_preview: false,
+            is_unchecked: false,
             base_images: pontoon_model::BaseImages::Current,
         });
         if let Some(app) = self.apps.get(name).cloned() {

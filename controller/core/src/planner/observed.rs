@@ -20,6 +20,8 @@ pub struct Observed {
 pub enum Verdict {
     /// So far. It may still turn out to be worse while it is watched.
     Passed,
+    /// Its host has not answered in time.
+    Unchecked,
     Worse {
         evidence: String,
         last_lines: Vec<String>,

@@ -76,6 +76,9 @@ pub enum Op {
     Replicate { app: AppName, version: u64, change: ReplicationChange },
     /// Moves the group of a project, or advances its deploy.
     ChangeProject { project: ProjectName, change: ProjectChange },
+    // The ops below are written from feature level 8 on.
+    /// Records that a deployment goes on without a comparison.
+    SkipComparison { deployment: DeploymentId, version: u64 },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -133,6 +133,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
         warnings: [unhealthy, completed, outdated, old_code(state, app, row), unmigrated(state, app, row)]
             .into_iter()
             .flatten()
+            .chain(unchecked(row))
             .chain(adopted(state, row))
             .collect(),
         superseded: row.is_superseded(),
@@ -142,6 +143,15 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             _ => None,
         },
     }
+}
+
+fn unchecked(Deployment { is_unchecked, release, app, .. }: &Deployment) -> Option<String> {
+    is_unchecked.then(|| {
+        format!(
+            "{release} got requests before its first page was checked, since it or its host did not answer in time. \
+             Open that page; if it is broken, run `pontoon rollback --app {app}`"
+        )
+    })
 }
 
 fn unmigrated(state: &State, app: &App, row: &Deployment) -> Option<String> {

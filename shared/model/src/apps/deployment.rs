@@ -39,6 +39,12 @@ pub struct Deployment {
     /// The paths that were adopted for it, by volume.
     #[since(8)]
     pub adopted: BTreeMap<String, BTreeSet<String>>,
+    /// Its servos never get visitors, so what they write is test data.
+    #[since(8)]
+    pub is_preview: bool,
+    /// It got requests before its servo had been looked at.
+    #[since(8)]
+    pub is_unchecked: bool,
 }
 
 impl Deployment {

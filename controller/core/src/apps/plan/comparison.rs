@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use pontoon_model::{App, BuildPurpose, Deployment, ProcessName, Release, ReleaseReason};
+use pontoon_model::{App, Build, BuildPurpose, Deployment, ProcessName, Release, ReleaseReason};
 
 use crate::level::SAFE_DEFAULTS;
 use crate::planner::Draft;
 use crate::planner::observed::Verdict;
+use crate::planner::op::Op;
 use crate::state::State;
 
 /// The deployments that need a verdict now: those that are on their way to visitors, and those that are watched.
@@ -41,14 +42,17 @@ fn is_compared(state: &State, app: &App, deployment: &Deployment) -> bool {
 }
 
 pub(crate) fn is_forced(state: &State, release: &Release) -> bool {
-    let ReleaseReason::Deploy { build } = release.reason else { return false };
-    state.build(build).is_some_and(|build| build.settings.is_forced)
+    build_of(state, release).is_some_and(|build| build.settings.is_forced)
 }
 
-/// A promotion cannot be retried.
 fn was_preview(state: &State, release: &Release) -> bool {
-    let ReleaseReason::Deploy { build } = release.reason else { return false };
-    state.build(build).is_some_and(|build| matches!(build.settings.purpose, Some(BuildPurpose::Side { share: 0, .. })))
+    let purpose = build_of(state, release).and_then(|build| build.settings.purpose);
+    matches!(purpose, Some(BuildPurpose::Side { share: 0, .. }))
+}
+
+fn build_of<'a>(state: &'a State, release: &Release) -> Option<&'a Arc<Build>> {
+    let ReleaseReason::Deploy { build } = release.reason else { return None };
+    state.build(build)
 }
 
 pub(super) fn is_pending(draft: &Draft<'_>, app: &App, deployment: &Deployment) -> bool {
@@ -57,6 +61,11 @@ pub(super) fn is_pending(draft: &Draft<'_>, app: &App, deployment: &Deployment) 
 }
 
 pub(super) fn allows_switch(draft: &mut Draft<'_>, app: &App, deployment: &Deployment) -> bool {
+    let verdict = draft.observed.verdicts.as_ref().and_then(|all| all.get(&deployment.id));
+    if verdict == Some(&Verdict::Unchecked) && !deployment.is_unchecked {
+        draft.decide(Op::SkipComparison { deployment: deployment.id, version: deployment.version });
+        return false;
+    }
     if !is_pending(draft, app, deployment) {
         return true;
     }
@@ -76,7 +85,12 @@ pub(super) fn objection(draft: &Draft<'_>, app: &App, deployment: &Deployment) -
             format!("run `pontoon finding dismiss {} --app {}`, and deploy again", id, app.name)
         }
         (ReleaseReason::Env { .. }, _) => "repeat it with --stage, and run `pontoon deploy --force`".to_owned(),
-        _ if was_preview(&draft.state, release) => "run `pontoon deploy --force` in its folder".to_owned(),
+        // A promotion cannot be retried.
+        _ if was_preview(&draft.state, release) => format!(
+            "deploy the preview's source again, with --force instead of --preview. The preview has ended; \
+             `pontoon preview start {} --app {}` starts it again",
+            release.number, app.name
+        ),
         _ => format!("`pontoon deploy --retry --force --app {}` overrules this check", app.name),
     };
     let reason = format!("{evidence}. If that is intended, {overrule}");

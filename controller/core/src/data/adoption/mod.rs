@@ -216,17 +216,6 @@ impl State {
         self.change_files(&servo.app, |known| *known = files);
     }
 
-    /// For a deployment that has just gone live. The files of its servos did not count while it was a preview.
-    pub(crate) fn note_promoted_servos(&mut self, deployment: &pontoon_model::Deployment) {
-        let Some(app) = self.app(&deployment.app) else { return };
-        let is_noted = |servo: &Servo| app.files.last.get(&servo.process).is_some_and(|(last, _)| *last == servo.id);
-        let own = self.servos_of(&app.name).filter(|servo| servo.deployment == deployment.id);
-        let unknown = own.filter(|servo| servo.status.is_up() && wants_one(app, &servo.process) && !is_noted(servo));
-        for servo in Vec::from_iter(unknown.cloned()) {
-            self.note_last_servo(&servo);
-        }
-    }
-
     /// Before a process type gets more servos than one, which may have started before the cluster adopted files.
     pub(crate) fn note_only_servo(&mut self, name: &AppName, process: &ProcessName) {
         let is_only = |servo: &&Servo| servo.process == *process && servo.desired.is_run() && self.is_live(servo);

@@ -165,11 +165,10 @@ impl State {
         })
     }
 
-    /// Stops the servos whose data counts, and those that are about to go live without the volumes.
+    /// Stops the servos whose data counts.
     pub(crate) fn halt_for_adoption(&mut self, name: &AppName) {
         let Some(app) = self.app(name).cloned() else { return };
-        let is_promoted = |servo: &Servo| Some(servo.deployment) == app.deployment && servo.one_off.is_none();
-        let all = self.servos_of(name).filter(|servo| self.keeps_files_for(servo).is_some() || is_promoted(servo));
+        let all = self.servos_of(name).filter(|servo| self.keeps_files_for(servo).is_some());
         let servos = Vec::from_iter(all.map(|servo| Servo::clone(servo)));
         let stops = |id| Some(id) == app.deployment || servos.iter().any(|servo| servo.deployment == id);
         let reason = "the app keeps the files that it writes in volumes now, which a canary would not have; deploy it \

@@ -75,18 +75,24 @@ impl Comparer {
     /// Runs until the deployment needs no verdict any more.
     async fn compare(self, deployment: Deployment) -> Infallible {
         let (id, has_doubts) = (deployment.id, AtomicBool::new(false));
-        let pass = || self.memory.change_verdicts(|all| _ = all.entry(id).or_insert(Verdict::Passed));
+        let pass = |verdict| {
+            self.memory.change_verdicts(|all| {
+                if all.get(&id).is_none_or(|known| *known == Verdict::Unchecked) {
+                    all.insert(id, verdict);
+                }
+            });
+        };
         let impatience = async {
             self.until_up(&deployment).await;
             sleep(LONGEST_WAIT).await;
             if !has_doubts.load(Ordering::Relaxed) {
-                pass();
+                pass(Verdict::Unchecked);
             }
         };
         let looking = async {
             match self.compare_servos(&deployment, &has_doubts).await {
-                Some(worse) => self.object(&deployment, worse),
-                None => pass(),
+                worse @ Verdict::Worse { .. } => self.object(&deployment, worse),
+                other => pass(other),
             }
         };
         let counting = async { self.object(&deployment, self.compare_errors(&deployment).await) };
@@ -103,10 +109,10 @@ impl Comparer {
         self.memory.change_verdicts(|all| drop(all.insert(deployment.id, verdict)));
     }
 
-    async fn compare_servos(&self, deployment: &Deployment, has_doubts: &AtomicBool) -> Option<Verdict> {
+    async fn compare_servos(&self, deployment: &Deployment, has_doubts: &AtomicBool) -> Verdict {
         // A new leader finds no servo of the former release to compare it with.
         if deployment.phase.switched().is_some() {
-            return None;
+            return Verdict::Passed;
         }
         let feed = &self.api.cluster.feed;
         let live = feed.look(|state| state.app(&deployment.app)?.live);
@@ -116,17 +122,18 @@ impl Comparer {
         let ((before, mut seen), mut confirmed_at) = (tokio::join!(before, first), None);
         let mut was_worse = false;
         loop {
-            let (new, state) = (seen?, feed.snapshot());
+            let state = feed.snapshot();
+            let Some((new, app)) = seen.zip(state.app(&deployment.app)) else { return Verdict::Unchecked };
             let mut severe = symptoms::new_and_severe(before.as_ref(), &new);
             if has_new_health_path(&state, deployment, live) {
                 severe.retain(|symptom| !matches!(symptom, Symptom::PageFails { status: 400..500, .. }));
             }
-            let found = findings::describe(&state, state.app(&deployment.app)?, &severe);
+            let found = findings::describe(&state, app, &severe);
             // The cause comes last.
             let cause = found.last();
             // One look may miss a line of output, so it takes two to clear a release.
             if !std::mem::replace(&mut was_worse, cause.is_some()) && cause.is_none() {
-                return None;
+                return Verdict::Passed;
             }
             has_doubts.store(true, Ordering::Relaxed);
             let is_confirmed = Instant::now() >= *confirmed_at.get_or_insert_with(|| Instant::now() + CONFIRMED_AFTER);
@@ -135,7 +142,7 @@ impl Comparer {
                 let than = live.map_or_else(|| "is not safe".into(), |live| format!("is worse than {}", live.release));
                 let evidence =
                     format!("{} {than}: {}. {}", deployment.release, Vec::from_iter(all).join("; "), cause.fix);
-                return Some(Verdict::Worse { evidence, last_lines: new.last_lines, finding: Some(cause.id.clone()) });
+                return Verdict::Worse { evidence, last_lines: new.last_lines, finding: Some(cause.id.clone()) };
             }
             sleep(BETWEEN_LOOKS).await;
             seen = self.inspect(&self.until_up(deployment).await).await;
