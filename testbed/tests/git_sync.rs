@@ -189,8 +189,9 @@ fn the_newest_commit_of_a_connected_branch_is_deployed() -> Result<()> {
     cluster.until_serves("shop.localhost", &format!("push 20 key= secret= {newest}"))?;
 
     cluster.run(&["app", "create", "live"])?.ok()?;
-    cluster.run(&["env", "set", "KEY=own", "--app", "live"])?.ok()?;
-    cluster.run(&["promote", "--from", "shop", "--app", "live"])?.ok()?;
+    cluster.run(&["env", "set", "KEY=own", "VITE_API=own", "--app", "live"])?.ok()?;
+    refused(cluster.run(&["promote", "--from", "shop", "--app", "live"])?.ok(), "VITE_API is built into")?;
+    cluster.run(&["promote", "--from", "shop", "--app", "live", "--force"])?.ok()?;
     cluster.until_serves("live.localhost", "push 20 key=own")?;
 
     ensure!(!scene.pontoon("git status", "")?.contains("no longer live"));
@@ -207,7 +208,10 @@ fn the_newest_commit_of_a_connected_branch_is_deployed() -> Result<()> {
     scene.commit("web/page", "pushed directly")?;
     let own = format!("{}/git/shop.git", cluster.rest(0).replace("://", &format!("://any:{}@", cluster.token())));
     scene.git(&["push", &own, "HEAD:refs/heads/production"])?;
-    cluster.until_serves("shop.localhost", "pushed directly")
+    cluster.until_serves("shop.localhost", "pushed directly")?;
+    let digest = "0".repeat(64);
+    scene.commit("web/video", &format!("version https://git-lfs.github.com/spec/v1\noid sha256:{digest}\nsize 9\n"))?;
+    refused(scene.git(&["push", &own, "HEAD:refs/heads/production"]), "video is in Git LFS")
 }
 
 #[test]

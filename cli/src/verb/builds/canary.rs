@@ -113,6 +113,9 @@ pub struct PromoteArgs {
     /// Give the release this version, e.g. 1.1.0
     #[arg(long = "as", value_name = "VERSION")]
     pub version: Option<String>,
+    /// Promote it although the other app's values of variables such as VITE_… are built into its files
+    #[arg(long, requires = "from")]
+    pub force: bool,
     #[command(flatten)]
     pub app: AppArg,
     #[command(flatten)]
@@ -179,7 +182,7 @@ pub async fn promote(session: &Session, args: PromoteArgs) -> anyhow::Result<()>
         None => None,
     };
     if let Some(from) = args.from {
-        let wanted = PromoteFrom { from, release: named, version: args.version };
+        let wanted = PromoteFrom { from, release: named, version: args.version, force: args.force };
         let changed = session.client.send(call::promote_from(&app, &wanted)).await?;
         return wait::change(session, &app, changed, &args.wait, "promoting").await;
     }

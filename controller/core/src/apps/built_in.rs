@@ -11,7 +11,7 @@ use crate::state::State;
 /// Only bundlers read these. They also count for releases that have no list.
 const ALWAYS: [&str; 4] = ["NEXT_PUBLIC_*", "REACT_APP_*", "VITE_*", "VUE_APP_*"];
 
-fn is_built_in(release: &Release, name: &str) -> bool {
+pub fn is_built_in(release: &Release, name: &str) -> bool {
     let settings = &release.settings;
     let is_image = settings.builder_of(release.language).is_image();
     let always = if is_image || settings.build_without_variables { &[][..] } else { &ALWAYS };

@@ -60,4 +60,7 @@ pub struct PromoteFrom {
     /// The version name of the new release; by default that of the original.
     #[serde(default)]
     pub version: Option<String>,
+    /// Promote it although its files have other values built in than this app's variables.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }

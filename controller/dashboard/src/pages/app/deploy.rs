@@ -150,7 +150,10 @@ async fn of_image(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
 
 async fn of_other_app(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     let changed = form
-        .send(call::promote_from(&app, &PromoteFrom { from: form.get("from")?, release: None, version: None }))
+        .send(call::promote_from(
+            &app,
+            &PromoteFrom { from: form.get("from")?, release: None, version: None, force: false },
+        ))
         .await?;
     watch(changed, &app, Tab::Releases.of(&app), "")
 }
