@@ -350,9 +350,14 @@ async fn add_webhook(sync: &GitSync, forge: Option<(Forge, String)>, url: &str, 
         }
         ForgeKind::GitHub | ForgeKind::GitLab => "",
     };
+    let state = sync.api.cluster.feed.snapshot();
+    let is_dashboard = |url: Url| state.edge().dashboard().is_some_and(|dashboard| dashboard.host == host_of(&url));
     let adding = async {
         let mut client = ForgeClient::new(&sync.downloads, forge, token)?;
-        client.add_webhook(url, secret).await.map_err(|error| error.failed_to("add a webhook"))
+        client
+            .add_webhook(url, secret, url.parse().is_ok_and(is_dashboard))
+            .await
+            .map_err(|error| error.failed_to("add a webhook"))
     };
     match adding.await {
         Ok(()) => format!("added a webhook for {url}{hint}"),

@@ -247,10 +247,11 @@ impl ForgeClient {
         self.send(Method::POST, &all, body).await?["id"].as_u64().ok_or(ForgeError::Unknown)
     }
 
-    /// The certificate is not checked, since the cluster's own authority has usually signed it.
-    pub(super) async fn add_webhook(&mut self, url: &str, secret: &str) -> Result<(), ForgeError> {
+    /// `is_checked`: whether the forge checks the certificate, which it cannot if the cluster's authority has signed it.
+    pub(super) async fn add_webhook(&mut self, url: &str, secret: &str, is_checked: bool) -> Result<(), ForgeError> {
         self.remove_webhook(url).await?;
-        let config = json!({ "url": url, "content_type": "json", "secret": secret, "insecure_ssl": "1" });
+        let insecure_ssl = if is_checked { "0" } else { "1" };
+        let config = json!({ "url": url, "content_type": "json", "secret": secret, "insecure_ssl": insecure_ssl });
         let body = match self.forge.kind {
             ForgeKind::GitHub => {
                 json!({ "name": "web", "active": true, "events": ["push", "pull_request"], "config": config })
@@ -259,7 +260,10 @@ impl ForgeClient {
                 json!({ "type": "gitea", "active": true, "events": ["push", "delete", "pull_request"], "config": config })
             }
             ForgeKind::GitLab => {
-                json!({ "url": url, "token": secret, "push_events": true, "merge_requests_events": true, "enable_ssl_verification": false })
+                json!({
+                    "url": url, "token": secret, "push_events": true, "merge_requests_events": true,
+                    "enable_ssl_verification": is_checked,
+                })
             }
         };
         self.send(Method::POST, "/hooks", Some(body)).await.map(drop)

@@ -62,7 +62,7 @@ async fn requests(kind: ForgeKind, pulls: [Value; 3], hooks: Value) -> String {
     forge.set_status(&failure()).await.unwrap();
     let id = forge.comment(7, None, "one").await.unwrap();
     forge.comment(7, Some(id), "two").await.unwrap();
-    forge.add_webhook("https://ours", "secret").await.unwrap();
+    forge.add_webhook("https://ours", "secret", true).await.unwrap();
     requests.lock().unwrap().join("\n")
 }
 
@@ -82,7 +82,7 @@ async fn requests_to_github() {
         PATCH /repo/issues/comments/9 {"body":"two"}
         GET /repo/hooks?per_page=50&limit=50
         DELETE /repo/hooks/5
-        POST /repo/hooks {"active":true,"config":{"content_type":"json","insecure_ssl":"1","secret":"secret","url":"https://ours"},"events":["push","pull_request"],"name":"web"}"#]].assert_eq(
+        POST /repo/hooks {"active":true,"config":{"content_type":"json","insecure_ssl":"0","secret":"secret","url":"https://ours"},"events":["push","pull_request"],"name":"web"}"#]].assert_eq(
         &requests(ForgeKind::GitHub, [json!({ "id": 3 }), json!({ "id": 2 }), Value::Null].map(pull), hooks).await,
     );
 }
@@ -101,7 +101,7 @@ async fn requests_to_gitlab() {
         PUT /repo/merge_requests/7/notes/9 {"body":"two"}
         GET /repo/hooks?per_page=50&limit=50
         DELETE /repo/hooks/5
-        POST /repo/hooks {"enable_ssl_verification":false,"merge_requests_events":true,"push_events":true,"token":"secret","url":"https://ours"}"#]].assert_eq(&requests(ForgeKind::GitLab, [json!(3), json!(2), Value::Null].map(pull), hooks).await);
+        POST /repo/hooks {"enable_ssl_verification":true,"merge_requests_events":true,"push_events":true,"token":"secret","url":"https://ours"}"#]].assert_eq(&requests(ForgeKind::GitLab, [json!(3), json!(2), Value::Null].map(pull), hooks).await);
 }
 
 #[tokio::test]
