@@ -487,6 +487,7 @@ fn usage_errors_exit_with_2_and_a_hint() {
         (&["deploy", "--preview", "--servos", "0"], "1.."),
         (&["login", "http://"], "is not a URL"),
         (&["login", "http://a b"], "is not a URL"),
+        (&["login", "https://a.invalid,http://b.invalid"], "would get the token unencrypted"),
         (&["login", "ftp://x"], "write for example https://x"),
     ] {
         let output = controller.pontoon(folder.path(), args);

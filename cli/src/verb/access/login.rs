@@ -34,6 +34,9 @@ pub struct LoginArgs {
     /// SHA-256 fingerprint of the cluster's CA; its certificate is then fetched from the controller
     #[arg(long, value_name = "SHA256", value_parser = tls::parse_fingerprint)]
     pub fingerprint: Option<Digest>,
+    /// Allow an http:// URL of another machine, to which the token is sent unencrypted
+    #[arg(long)]
+    pub plain_http: bool,
 }
 
 /// Checks the token with the cluster and saves the context.
@@ -46,6 +49,11 @@ pub async fn run(args: LoginArgs, global: Option<&str>, format: Format) -> anyho
     let parsed = |url: &String| reqwest::Url::parse(url).ok().filter(reqwest::Url::has_host);
     if urls.is_empty() || urls.iter().any(|url| parsed(url).is_none()) {
         return Err(Usage(format!("{:?} is not a URL; write for example https://10.0.0.5:7700", args.url)).into());
+    }
+    let is_exposed = |url: &reqwest::Url| url.scheme() == "http" && !is_loopback(url);
+    if let Some(url) = urls.iter().filter_map(parsed).find(is_exposed).filter(|_| !args.plain_http) {
+        let message = format!("{url} would get the token unencrypted; write https://, or add --plain-http");
+        return Err(Usage(message).into());
     }
     let first = urls.first().and_then(parsed);
     let host = first.as_ref().and_then(reqwest::Url::host_str).unwrap_or_default();
@@ -82,11 +90,6 @@ pub async fn run(args: LoginArgs, global: Option<&str>, format: Format) -> anyho
     let mut context = Context { url: urls, token: String::new(), ca, known: Vec::new() };
     context.token = get_token(&args, &context).await?;
     let client = Client::new(&context)?;
-    if first.is_some_and(|url| url.scheme() == "http" && !is_loopback(&url)) {
-        output::note(
-            "warning: the token is sent unencrypted; for https, set `rest_tls` in the controllers' configuration",
-        );
-    }
     let token = client.send(call::show_own_token()).await?;
     context.ca = client.new_ca().or(context.ca);
     context.known = client.known_urls();

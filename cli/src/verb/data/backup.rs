@@ -47,7 +47,7 @@ enum Verb {
 
 pub fn run(BackupArgs { verb, file, bundles, passphrase }: BackupArgs, global: &GlobalArgs) -> anyhow::Result<()> {
     let verb = match (verb, file) {
-        (None, Some(file)) => Verb::Download(DownloadArgs { file, bundles, passphrase }),
+        (None, Some(file)) => Verb::Download(DownloadArgs { file, bundles, no_bundles: false, passphrase }),
         (Some(verb), None) if !bundles && passphrase.passphrase_file.is_none() => verb,
         _ => return Err(Usage("begin with what to do, as in `pontoon backup download FILE`; see --help".into()).into()),
     };

@@ -28,9 +28,12 @@ pub struct DownloadArgs {
     /// File to create, or - for standard output
     #[arg(value_name = "FILE")]
     pub(super) file: PathBuf,
-    /// Include the built apps (bundles), so that they run after a restore without a new deploy
+    /// Include the built apps (bundles), so that they run after a restore without a new deploy [default]
     #[arg(long)]
     pub(super) bundles: bool,
+    /// Leave the built apps out; each needs a new deploy after a restore
+    #[arg(long, conflicts_with = "bundles")]
+    pub(super) no_bundles: bool,
     #[command(flatten)]
     pub(super) passphrase: PassphraseArgs,
 }
@@ -57,7 +60,7 @@ pub async fn run(session: &Session, args: &DownloadArgs) -> anyhow::Result<()> {
         "time": contents.manifest.time, "records": contents.end.records, "bundles": contents.end.bundles,
         "listed": contents.listed.len(), "missing": contents.end.missing.len(),
     });
-    Ok(output::print(session.format, &value, |_| summary(file, size, args.bundles, &contents))?)
+    Ok(output::print(session.format, &value, |_| summary(file, size, !args.no_bundles, &contents))?)
 }
 
 /// Writes the backup to standard output, after it was verified in a temporary file.
@@ -80,7 +83,7 @@ async fn to_stdout(session: &Session, args: &DownloadArgs) -> anyhow::Result<()>
     let size = io::copy(&mut whole, &mut out).and_then(|size| out.flush().map(|()| size));
     // A broken pipe is a failure here, unlike elsewhere: the reader did not get the whole backup.
     let size = size.map_err(|error| anyhow::anyhow!("cannot write the whole backup to standard output: {error}"))?;
-    output::note(&summary(Path::new("standard output"), size, args.bundles, &contents));
+    output::note(&summary(Path::new("standard output"), size, !args.no_bundles, &contents));
     Ok(())
 }
 
@@ -94,7 +97,7 @@ async fn fill(
     let passphrase = args.passphrase.for_new_file()?;
     let sealed = seal(io::BufWriter::new(temporary.as_file()), passphrase.clone());
     let mut sealed = sealed.with_context(&cannot_write)?;
-    let mut bytes = session.client.bytes(call::backup(&BackupQuery { bundles: args.bundles })).await?;
+    let mut bytes = session.client.bytes(call::backup(&BackupQuery { bundles: !args.no_bundles })).await?;
     let timed_out =
         || format!("the controller sent no data for {} s; no backup was written, try again", IDLE_TIMEOUT.as_secs());
     while let Some(part) = timeout(IDLE_TIMEOUT, bytes.next()).await.with_context(timed_out)? {
@@ -127,7 +130,7 @@ fn summary(file: &Path, size: u64, with_bundles: bool, contents: &Contents) -> S
             counted(end.bundles, "bundle"),
             end.missing.len()
         ),
-        false => format!("without its {} (--bundles includes them)", counted(listed.len() as u64, "bundle")),
+        false => format!("without its {}", counted(listed.len() as u64, "bundle")),
     };
     format!(
         "{}: cluster {} at index {}, {bundles}; {size} bytes, verified\nkeep the file and its passphrase secret: the \

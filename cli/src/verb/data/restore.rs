@@ -124,7 +124,7 @@ async fn find_in_store(url: &str, writer: Option<&str>, access: &TargetArgs) -> 
 /// the file is needed, which has all trusted ones.
 fn login(listen: &ListenArgs, ip: IpAddr, ca: &Path) -> String {
     if listen.plain_http {
-        return format!("pontoon login http://{}", listen.rest(ip));
+        return format!("pontoon login http://{} --plain-http", listen.rest(ip));
     }
     match authorities(ca).unwrap_or_default().as_slice() {
         [one] => format!("pontoon login https://{} --fingerprint {one}", listen.rest(ip)),
@@ -208,6 +208,6 @@ mod tests {
         assert_eq!(line(&[]), format!("pontoon login https://10.0.0.5:7700 --fingerprint {fingerprint}"));
         std::fs::write(&ca, one.certificate().to_owned() + other.certificate()).unwrap();
         assert_eq!(line(&[]), format!("pontoon login https://10.0.0.5:7700 --ca {}", ca.display()));
-        assert_eq!(line(&["--plain-http", "--rest-port", "80"]), "pontoon login http://10.0.0.5:80");
+        assert_eq!(line(&["--plain-http", "--rest-port", "80"]), "pontoon login http://10.0.0.5:80 --plain-http");
     }
 }

@@ -154,7 +154,7 @@ pub fn init(args: &InitArgs, format: Format) -> anyhow::Result<()> {
     let Founded { cluster, own, fingerprint, token, link } = found(args, &folder)?;
     let (name, rest) = (&own.name, args.listen.rest(own.grpc.ip()));
     let (url, login) = match args.listen.plain_http {
-        true => (format!("http://{rest}"), format!("pontoon login http://{rest}")),
+        true => (format!("http://{rest}"), format!("pontoon login http://{rest} --plain-http")),
         false => (format!("https://{rest}"), format!("pontoon login https://{rest} --fingerprint {fingerprint}")),
     };
     let link = dashboard::link(&url, &link);

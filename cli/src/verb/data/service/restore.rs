@@ -5,6 +5,7 @@ use clap::Args;
 use pontoon_api::call;
 use pontoon_api::data::services::{CreateService, ForkedData, Kind, Service};
 use pontoon_api::data::volumes::AppData;
+use pontoon_api::states::ServiceState;
 use pontoon_kit::clock;
 use pontoon_model::{
     AppName, BaseReason, HostName, RecoveryTarget, RestorableRange, ServiceSetup, Timestamp, VolumeAction,
@@ -26,7 +27,7 @@ pub struct RestoreServiceArgs {
     /// PostgreSQL: restore the state at this time, e.g. "10 minutes ago", "2026-01-31 14:30" (local) or 2026-01-31T13:30:00Z
     #[arg(long, value_name = "TIME", value_parser = moment::parse)]
     pub at: Option<Moment>,
-    /// PostgreSQL: restore the last archived state, not that of the backup
+    /// PostgreSQL: restore the last archived state, not that of the backup [default if its host is lost]
     #[arg(long, conflicts_with = "at")]
     pub latest: bool,
     /// Restore into a new service with this name, and leave the original as it is
@@ -49,6 +50,9 @@ pub(super) async fn restore(session: &Session, args: RestoreServiceArgs) -> anyh
     let RestoreServiceArgs { service: NameArg { name }, restore, at, latest, into } = args;
     let data = session.client.send(call::show_data(&name)).await?;
     let service = session.client.send(call::list_services()).await?.into_iter().find(|service| service.name == name);
+    // Nobody wants to go back in time just because a host is lost.
+    let is_lost = service.as_ref().is_some_and(|one| matches!(one.state, ServiceState::Lost | ServiceState::Waiting));
+    let wants_all = is_lost && restore.snapshot.is_none() && !data.restorable.is_empty();
     let source = match at {
         Some(Moment { time, assumed_zone }) => {
             if let Some(zone) = assumed_zone {
@@ -59,7 +63,7 @@ pub(super) async fn restore(session: &Session, args: RestoreServiceArgs) -> anyh
             }
             at_time(&data, restore.snapshot, time, service.as_ref().is_some_and(Service::is_running))?
         }
-        None if latest => last_archived(&data, restore.snapshot)?,
+        None if latest || wants_all => last_archived(&data, restore.snapshot)?,
         None => Source::snapshot(&data, restore.snapshot)?,
     };
     match into {

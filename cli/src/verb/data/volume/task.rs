@@ -116,10 +116,14 @@ pub(crate) async fn restore_from(
     let effect = format!("restores {app} to {time} ({}) and discards later writes", super::ago(Some(source.time)));
     let replica = before.replica.as_ref().filter(|replica| !replica.source_up);
     if let Some(at) = replica.and_then(|replica| replica.synced_at).filter(|at| *at > source.time) {
-        output::note(&format!(
-            "warning: the replica of {} is newer; `pontoon volume failover --app {app}` continues on that",
-            utc(at)
-        ));
+        let newer =
+            format!("the replica of {} is newer; `pontoon volume failover --app {app}` continues on that", utc(at));
+        let is_chosen = args.snapshot.is_some() || until.is_some();
+        anyhow::ensure!(
+            is_chosen,
+            "{newer}. To restore snapshot {snapshot} instead, give its number. Nothing was changed"
+        );
+        output::note(&format!("warning: {newer}"));
     }
     if let Some(files) = before.snapshots.iter().find(|one| one.number == snapshot && one.dump_of.is_none()) {
         for volume in before.volumes.iter().filter(|volume| !files.volumes.contains(&volume.name)) {
