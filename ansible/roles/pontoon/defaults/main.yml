@@ -45,7 +45,7 @@ pontoon_controllers: >-
      | map(attribute='pontoon_address') | map('regex_replace', '$', ':' ~ pontoon_grpc_port) | list }}
 
 # Of an agent. pontoon_memory (for example 6G) and pontoon_ca_bundle (a file on the machine) are found out if not set.
-pontoon_runtime: auto
+pontoon_runtime: docker
 pontoon_ports: 20000-29999
 # The images that apps are built and run in, by runtime, made on each agent's machine that has Docker, which takes some minutes, once.
 # [] makes none.
