@@ -107,7 +107,7 @@ async fn failed_servos_are_still_tried_when_no_other_is_left() {
     fixture.route(1, vec![route("a.example", &[address])]);
     let answer = ask(fixture.address(), &with_body("POST", "a.example", "x")).await;
     assert_eq!((answer.status(), answer.header("retry-after")), (503, Some("2")));
-    assert!(answer.text().contains("1 servo(s) tried"), "{}", answer.text());
+    assert!(answer.text().contains("1 attempt(s)"), "{}", answer.text());
     let _back = Servo::start_at(address, |stream, seen| answer_all(stream, seen, "back")).await;
     assert_eq!(ask(fixture.address(), &get("a.example")).await.text(), "back");
 }

@@ -186,7 +186,7 @@ impl Page {
             }
             Self::NoServo { host, reason } => format!("{host} cannot answer now: {reason}\n"),
             Self::Unreachable { host, tried } => format!(
-                "{host} cannot answer now: {tried} servo(s) tried, none could be reached. The request was not processed; \
+                "{host} cannot answer now: {tried} attempt(s), and no servo could be reached. The request was not processed; \
                  try again.\n"
             ),
             Self::Broken { host, servos: 0 | 1 } => format!(

@@ -157,6 +157,13 @@ fn how_to_run_migrations(case: &Case<'_>) -> String {
                  add any that are missing, and deploy again"
             )
         }
+        (None, _, None) if has_release_command(case) => {
+            let set = case.command("settings set volume.data=/app/FOLDER");
+            format!(
+                "The release command runs in a container of its own, so a SQLite file keeps its tables only in a \
+                 volume. Make the file's folder one, with {set}. For a database server, check that the command migrates"
+            )
+        }
         (None, Some(_), _) => format!("Run the app's migrations before each release: {release}"),
         (None, None, Some(Attached { service, .. })) => {
             format!(
