@@ -16,8 +16,6 @@ use crate::replica::{cluster, name};
 
 /// The digest of an image that keeps its data in another folder.
 const MOVED: &str = "sha256:moved";
-/// One that declares the folder of the app's volume.
-const DECLARING: &str = "sha256:declaring";
 
 fn app() -> AppName {
     name("wiki")
@@ -49,11 +47,7 @@ fn end_build(world: &mut World, digest: &str) {
     for build in running_builds(world).into_iter().filter(|build| build.host.is_some()) {
         let bundle = BlobRef { digest: Digest::of(digest.as_bytes()), size: MemoryBytes(1000) };
         let tag = Some(ImageTag { name: "wiki:2".into(), digest: Some(digest.into()) });
-        let volumes = match digest {
-            MOVED => vec!["/var/lib/wiki".into()],
-            DECLARING => vec!["/data".into()],
-            _ => Vec::new(),
-        };
+        let volumes = if digest == MOVED { vec!["/var/lib/wiki".into()] } else { Vec::new() };
         let facts = BuildFacts { image: Some(ImageFacts { tag, volumes, ..Default::default() }), ..Default::default() };
         let outcome = BuildOutcome::Succeeded { bundle };
         world.apply(EndBuild { host: build.host.unwrap(), build: build.id, outcome, facts }).unwrap();

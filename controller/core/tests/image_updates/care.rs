@@ -116,31 +116,29 @@ fn the_previous_image_serves_nobody_until_its_data_is_back() {
 }
 
 #[test]
-fn a_new_data_folder_stops_only_an_unattended_update() {
+fn a_new_data_folder_beside_a_volume_stops_every_update() {
     let mut scaled = project(&[("wiki", "web", &[])]);
     let (in_site, memory, cpu) = Default::default();
     scaled.apply(SetScale { app: app(), process: name("web"), anywhere: Some(2), in_site, memory, cpu }).unwrap();
     scaled.converge();
     for mut world in [world(true), project(&[("wiki", "web", &[])]), scaled] {
-        let id = start(&mut world);
-        let stop = run_to_end(&mut world, id, MOVED).stop;
-        assert!(matches!(&stop, Some(Stop::Failed { reason, .. }) if reason.contains("/var/lib/wiki")), "{stop:?}");
-        assert_eq!(live_digest(&world), "sha256:old");
-        let id = start_by_hand(&mut world);
-        assert_eq!(run_to_end(&mut world, id, MOVED).stop, None);
-        assert!(image_update::warnings(&world.state, &operation(&world, id))[0].contains("/var/lib/wiki"));
+        for start in [start, start_by_hand] {
+            let id = start(&mut world);
+            let Some(Stop::Failed { reason, .. }) = run_to_end(&mut world, id, MOVED).stop else { panic!("it ran") };
+            assert!(reason.contains("/var/lib/wiki. If it no longer reads /data"), "{reason}");
+            assert_eq!(live_digest(&world), "sha256:old");
+        }
     }
 }
 
 #[test]
-fn an_image_that_has_given_up_its_data_folder_stops_every_update() {
-    let mut world = world(true);
+fn a_first_data_folder_stops_only_an_unattended_update() {
+    let mut world = world(false);
+    let id = start(&mut world);
+    assert!(run_to_end(&mut world, id, MOVED).stop.is_some());
     let id = start_by_hand(&mut world);
-    assert_eq!(run_to_end(&mut world, id, DECLARING).stop, None);
-    let id = start_by_hand(&mut world);
-    let stop = run_to_end(&mut world, id, MOVED).stop;
-    assert!(matches!(&stop, Some(Stop::Failed { reason, .. }) if reason.contains("instead of /data")), "{stop:?}");
-    assert_eq!(live_digest(&world), DECLARING);
+    assert_eq!(run_to_end(&mut world, id, MOVED).stop, None);
+    assert!(image_update::warnings(&world.state, &operation(&world, id))[0].contains("/var/lib/wiki"));
 }
 
 #[test]

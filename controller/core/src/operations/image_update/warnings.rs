@@ -29,39 +29,30 @@ pub(super) fn moved_data(state: &State, operation: &Operation) -> Option<String>
     pulls(operation).find_map(|(app, begun)| {
         let build = state.build(begun.build?)?;
         let (before, settings) = (&build.settings, &state.release_of_build(app, build.id)?.settings);
-        let new = settings.data_folders.iter().flatten().find(|path| may_replace_volumes(before, path))?;
-        let is_declared = |path: &String| settings.data_folders.iter().flatten().any(|folder| folder == path);
-        let former =
-            before.data_folders.iter().flatten().find(|path| before.has_mount_at(path) && !is_declared(path))?;
+        let is_known = |path: &String| before.data_folders.iter().flatten().any(|known| known == path);
+        let mut folders = data_folders::without_mount(settings).into_iter().chain(added_volumes(before, settings));
+        let new = folders.find(|path| !before.volumes.is_empty() && !is_known(path))?;
+        let mounted = Vec::from_iter(before.volumes.values().map(|volume| volume.path.as_str())).join(", ");
         Some(format!(
-            "the new image of {app} keeps files in {new} instead of {former}, so it would start without its data. Read \
-             its release notes, mount the volume at {new} if they say so, and deploy it; a compose file needs --pull"
+            "the new image of {app} keeps files in {new}. If it no longer reads {mounted}, it would start without its \
+             data. Read its release notes, mount that volume at {new} if they say so, and deploy it; a compose file \
+             needs --pull"
         ))
     })
 }
 
-fn may_replace_volumes(before: &ReleaseSettings, path: &String) -> bool {
-    !before.has_mount_at(path) && !before.data_folders.iter().flatten().any(|known| known == path)
+fn added_volumes<'a>(before: &'a ReleaseSettings, settings: &'a ReleaseSettings) -> impl Iterator<Item = String> + 'a {
+    let added = settings.volumes.iter().filter(|(name, _)| !before.volumes.contains_key(*name));
+    added.map(|(_, volume)| volume.path.clone())
 }
 
 /// `before` are the settings of the previous image.
 fn of_data_folders(before: &ReleaseSettings, Release { app, settings, .. }: &Release) -> Vec<String> {
-    let mounted = Vec::from_iter(before.volumes.values().map(|volume| volume.path.as_str())).join(", ");
-    let moved = |path: &String| {
-        if mounted.is_empty() || !may_replace_volumes(before, path) {
-            return String::new();
-        }
-        format!(". If it no longer reads {mounted}, it starts without its data; mount that volume at {path} instead")
-    };
-    let lost = data_folders::without_mount(settings)
-        .into_iter()
-        .map(|path| format!("the new image of {app} keeps files in {path}, which is not a volume{}", moved(&path)));
-    let added = settings.volumes.iter().filter(|(name, _)| !before.volumes.contains_key(*name));
-    let empty = added.map(|(_, volume)| {
-        let path = &volume.path;
-        format!("the new image of {app} keeps files in {path}, which gets a new, empty volume{}", moved(path))
-    });
-    lost.chain(empty).collect()
+    let lost = data_folders::without_mount(settings).into_iter().map(|path| (path, "is not a volume"));
+    let empty = added_volumes(before, settings).map(|path| (path, "gets a new, empty volume"));
+    lost.chain(empty)
+        .map(|(path, what)| format!("the new image of {app} keeps files in {path}, which {what}"))
+        .collect()
 }
 
 /// Below feature level 7, an update cannot include the jobs of its app.
