@@ -345,6 +345,27 @@ fn the_data_of_several_servos_waits_for_a_decision_and_never_expires() {
 }
 
 #[test]
+fn no_servo_stops_for_a_smaller_scale_on_the_word_of_an_earlier_check() {
+    for (from, to) in [(2, 1), (1, 0)] {
+        let mut scene = Scene::new();
+        scene.scale(2);
+        scene.scale(from);
+        scene.write(&["/app/uploads"]);
+        let (process, anywhere) = (ProcessName::web(), Some(to));
+        let smaller = SetScale { app: shop(), process, anywhere, in_site: None, memory: None, cpu: None };
+        scene.world.apply(smaller).unwrap();
+        assert_eq!(scene.world.converge(), [], "{from} to {to}");
+    }
+}
+
+#[test]
+fn a_person_s_adoption_asks_every_host() {
+    let (scene, usual) = (Scene::new(), Adoption::automatic(shop()));
+    let asked = |adoption| adoption::hosts_to_ask(&scene.world.state, &scene.app(), &adoption).len();
+    assert_eq!((asked(usual.clone()), asked(Adoption { takes_undecided: true, ..usual })), (1, 2));
+}
+
+#[test]
 fn a_second_servo_starts_with_the_files_of_the_first() {
     let mut scene = Scene::new();
     scene.write(&["/app/uploads"]);

@@ -149,6 +149,10 @@ impl State {
         let resized = scale.size != old.size;
         let grows = scale.count.total() > old.count.total() || scale.size.memory > old.size.memory;
         let gets_second = old.count.total() == 1 && scale.count.total() > 1;
+        if scale.count.total() < old.count.total() {
+            // The servos that stop may have written files since they were last looked at.
+            app.files.check = None;
+        }
         app.scale.insert(command.process.clone(), scale);
         if grows {
             self.check_limits(&app, 0)?;

@@ -10,11 +10,13 @@ use pontoon_api::states::ReleaseState;
 use pontoon_core::State;
 use pontoon_core::apps::built_in;
 use pontoon_core::apps::plan::rollout;
+use pontoon_core::data::adoption;
 use pontoon_core::state::host_names::default_host;
 use pontoon_core::state::progress::{has_completed, is_finished_job};
 use pontoon_core::traffic::https;
 use pontoon_model::{
-    App, AppName, Deployment, Exit, MemoryBytes, Phase, ProcessName, Release, Scale, Servo, ServoStatus, Timestamp,
+    App, AppName, Deployment, Exit, Fate, MemoryBytes, Phase, ProcessName, Release, Scale, Servo, ServoStatus,
+    Timestamp,
 };
 
 const USUAL_START: Duration = Duration::from_secs(5);
@@ -135,6 +137,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             .flatten()
             .chain(unchecked(row))
             .chain(adopted(state, row))
+            .chain(other_versions(state, app, row))
             .collect(),
         superseded: row.is_superseded(),
         started_at: row.started_at.0,
@@ -191,6 +194,20 @@ fn adopted<'a>(state: &'a State, row: &'a Deployment) -> impl Iterator<Item = St
             pontoon_model::list_paths(paths)
         )
     })
+}
+
+/// What the adoption for this deployment could not merge, as the database files of a canary and a live servo.
+fn other_versions(state: &State, app: &App, row: &Deployment) -> Option<String> {
+    let mut copies = adoption::set_aside_of(state, app).map(|(_, copy)| copy);
+    let copy = copies.find(|copy| copy.fate == Fate::Conflicting && !row.adopted.is_empty())?;
+    Some(format!(
+        "servo {} wrote other versions of files in {}, so the app runs without those. `pontoon volume adopt --prefer {} \
+         --app {}` uses them instead",
+        copy.servo,
+        copy.describe_paths(),
+        copy.name(),
+        app.name
+    ))
 }
 
 /// A change of variables or a restart after a failed deploy must not look as if it had mended that.

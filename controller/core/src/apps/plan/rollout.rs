@@ -335,7 +335,7 @@ pub(crate) fn is_settled(state: &State, app: &App, process: &ProcessName) -> boo
         .filter(|servo| !servo.could_not_start() && Some(servo.id) != replaced && is_in_site(servo));
     match count.total() {
         0 => servos_of_process(state, app, process, live).next().is_none(),
-        wanted => good.count() >= wanted as usize,
+        wanted => good.count() == wanted as usize,
     }
 }
 

@@ -23,6 +23,8 @@ use crate::state::State;
 pub fn hosts_to_ask(state: &State, app: &App, adoption: &Adoption) -> BTreeSet<HostName> {
     let of_servos = keepers(state, &app.name).map(|servo| &servo.host);
     let others = app.files.last.values().map(|(_, host)| host).chain(set_aside_of(state, app).map(|(host, _)| host));
+    // A person's request must find the copy of a servo that has just ended, which no host has reported yet.
+    let others = others.chain(state.hosts().map(|host| &host.name).filter(|_| adoption.takes_undecided));
     let hosts = of_servos.chain(others.filter(|host| state.host_is(host, HostState::Up))).chain(&adoption.to);
     hosts.filter(|host| state.host(host).is_some_and(|host| can_be_asked(host))).cloned().collect()
 }
