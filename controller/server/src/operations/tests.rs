@@ -7,7 +7,7 @@ use pontoon_api::call;
 use pontoon_core::command::RegisterBalancer;
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, HERE, TOKEN, parsed};
+use crate::fixture::{Fixture, HERE, TOKEN, from_json, parsed};
 use crate::rest::caller::Caller;
 use crate::rest::extract::Key;
 
@@ -36,6 +36,10 @@ async fn a_repeated_request_gets_the_operation_of_the_first() {
     assert_eq!((first.0, again.0), (200, 200), "{again:?}");
     assert_eq!((&first.1["operation"], &again.1["operation"]), (&json!(1), &json!(1)));
     assert_eq!(api.state().builds().count(), 1);
+    api.add_host("later", "attic").await;
+    let later = from_json(json!({"index": api.state().index(), "operation": 1}));
+    let begun = api.state().operations().next().unwrap().begun[0].index;
+    assert_eq!(api.api.cluster.id_of_first_step(&later).await.ok(), Some(begun));
     assert_eq!(create(&api, 2, database()).await.0, 409);
 }
 

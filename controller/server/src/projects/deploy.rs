@@ -116,8 +116,8 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
         Ok(command::StartOperation { plan: operation, commands: Some(commands) }.into())
     };
     let Applied { index, body: changed } = api.cluster.propose_sealed(key, command).await?.into();
-    let Changed { operation, .. } = changed;
-    Ok(Applied { index, body: ProjectPlan { deploy: Some(index), operation, ..body } })
+    let (deploy, Changed { operation, .. }) = (Some(api.cluster.id_of_first_step(&changed).await?), changed);
+    Ok(Applied { index, body: ProjectPlan { deploy, operation, ..body } })
 }
 
 /// Refuses if it would no longer change what `shown` does.

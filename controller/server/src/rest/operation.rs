@@ -35,6 +35,14 @@ impl Cluster {
         started(&*state_at(&self.feed, index).await?, reply, index)
     }
 
+    /// The id of the volume task or the project's deploy that a change has started, which is the index of its entry.
+    /// A request that was repeated is answered from a later one.
+    pub(crate) async fn id_of_first_step(&self, Changed { index, operation, .. }: &Changed) -> ApiResult<u64> {
+        let Some(id) = operation.filter(|_| !self.is_dry_run()) else { return Ok(*index) };
+        let state = state_at(&self.feed, *index).await?;
+        Ok(state.operation(id).and_then(|operation| operation.begun.first()).map_or(*index, |begun| begun.index))
+    }
+
     /// Fails unless the operation succeeds within `limit`.
     pub(crate) async fn until_succeeded(&self, id: OperationId, limit: Duration) -> ApiResult<()> {
         let outcome = self.until(limit, |state| state.operation(id)?.outcome.clone()).await;

@@ -204,9 +204,16 @@ pub(super) async fn follow(
     let waiting = async {
         let data = until_ended(session, app, id, &progress).await?;
         // Now, since the app may not start on the new data.
-        if let Some(saved) = data.leftovers.iter().filter_map(|one| one.saved_as.as_ref()).find(|one| one.task == id) {
-            progress
-                .line(&format!("`pontoon volume restore {} --app {app}` brings back the replaced data", saved.number));
+        let mut all_saved = data.leftovers.iter().filter_map(|one| Some((one.saved_as.as_ref()?, &one.location.place)));
+        if let Some((saved, place)) = all_saved.find(|(saved, _)| saved.task == id) {
+            let condition = match place {
+                Place::Host(former) if former.as_str() != host(&data) => format!(", while host {former} is up"),
+                _ => String::new(),
+            };
+            let number = saved.number;
+            progress.line(&format!(
+                "`pontoon volume restore {number} --app {app}` brings back the replaced data{condition}"
+            ));
         }
         if let Some(downgrade) = data.downgrades.get(&id) {
             progress.line(&format!("warning: {}", downgrade.as_result()));

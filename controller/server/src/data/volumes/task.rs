@@ -58,7 +58,9 @@ pub(super) async fn start(
     let is_lossless_failover = action == VolumeAction::Failover { lossless: true };
     let key = if is_lossless_failover { key.raising(EarlyRaise::PromoteStandby) } else { key };
     let plan = steps::volume_task(&state, &app, action.clone(), caller.as_author());
-    cluster.change(key, as_operation(&state, plan, StartVolumeTask::new(app, action).into())).await
+    let mut applied = cluster.change(key, as_operation(&state, plan, StartVolumeTask::new(app, action).into())).await?;
+    applied.body.index = cluster.id_of_first_step(&applied.body).await?;
+    Ok(applied)
 }
 
 async fn start_due_tasks(copier: &Copier) {
