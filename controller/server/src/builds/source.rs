@@ -186,6 +186,7 @@ async fn accept_with(api: &Api, history: History, query: &UploadQuery, mut incom
         notes
             .extend(UnkeptFiles::warning(&unkept_files(api, &state).await, app).map(|text| format!("warning: {text}")));
     }
+    notes.extend(app.and_then(|app| super::start::unused_scale(&state, app, &detected)));
     notes.extend(inspection.secret_warnings());
     let was_built = app.is_some_and(|app| state.releases(app).next().is_some() || state.newest_build(app).is_some());
     let proposal = (plan && !was_built).then(|| proposal::of(&inspection, &detected, &history));

@@ -1,5 +1,7 @@
 //! Starts builds: checks a stored source against its app, and makes the command.
 
+use std::collections::BTreeMap;
+
 use pontoon_api::apps::side_release::SetSideRelease;
 use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::manifest::{default_size, initial_scale};
@@ -227,10 +229,15 @@ fn preview_plan(cluster: &Cluster, state: &State, app: &AppName, own: &PreviewSe
         check_env_value(name, value)?;
         Ok((name.clone(), cluster.sealing.seal(state.trust(), &place(app, name), value)?))
     };
-    let env = own.env.iter().map(seal).collect::<ApiResult<_>>()?;
+    // A preview that is given the app's own DATABASE_URL has no database of its own.
+    let differs = |(name, value): &(&String, &String)| {
+        let usual = state.app(app).and_then(|row| row.env.get(*name));
+        usual.is_none_or(|usual| cluster.sealing.open_one(&place(app, name), usual).ok().as_ref() != Some(value))
+    };
+    let env: BTreeMap<_, _> = own.env.iter().filter(differs).map(seal).collect::<ApiResult<_>>()?;
     Ok(PreviewPlan {
+        own_variables: env.keys().cloned().collect(),
         env,
-        own_variables: own.env.keys().cloned().collect(),
         processes: own.processes.clone(),
         // Below this level it always does.
         migrates: own.migrate && state.feature_level() >= level::SAFE_DEFAULTS,
@@ -367,6 +374,18 @@ fn wanted_scale(state: &State, app: &AppName, detected: &Detected) -> ApiResult<
         }
     }
     Ok(wanted.into_iter().map(|scale| set_scale(app, scale)).collect())
+}
+
+/// For a `[scale]` that is not the live app's.
+pub(super) fn unused_scale(state: &State, app: &AppName, detected: &Detected) -> Option<String> {
+    let row = state.app(app).filter(|row| row.live.is_some() && state.autoscale_of(app).is_none())?;
+    let mut wanted = initial_scale(&detected.manifest.scale).ok()?.into_iter().map(|scale| set_scale(app, scale));
+    let other = wanted.find(|set| set.applied_to(row.scale_of(&set.process)) != row.scale_of(&set.process))?;
+    Some(format!(
+        "note: [scale] counts only for the first deploy, so {} keeps its present scale; `pontoon scale --app {app}` \
+         shows and changes that",
+        other.process
+    ))
 }
 
 fn with_defaults(set: command::SetScale) -> (model::ProcessName, model::Scale) {
