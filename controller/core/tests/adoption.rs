@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pontoon_core::RejectedKind::Conflict;
 use pontoon_core::command::*;
-use pontoon_core::data::{adoption, volumes};
+use pontoon_core::data::{adoption, readiness, volumes};
 use pontoon_core::{Outcome, view};
 use pontoon_model::*;
 
@@ -355,6 +355,30 @@ fn no_servo_stops_for_a_smaller_scale_on_the_word_of_an_earlier_check() {
         let smaller = SetScale { app: shop(), process, anywhere, in_site: None, memory: None, cpu: None };
         scene.world.apply(smaller).unwrap();
         assert_eq!(scene.world.converge(), [], "{from} to {to}");
+    }
+}
+
+#[test]
+fn files_that_enter_a_volume_after_its_snapshot_need_another() {
+    let (mut scene, minutes) = (Scene::new(), std::time::Duration::from_mins);
+    crate::backups::set_target(&mut scene.world);
+    for round in 0..2 {
+        scene.world.tick(minutes(1));
+        scene.write(&["/app/uploads"]);
+        scene.ask_adoption().unwrap();
+        scene.converge();
+        let parts = readiness::parts(&scene.world.state, &[].into(), scene.world.now);
+        let why = parts.into_iter().find(|part| part.kind == RescuePartKind::Volumes).unwrap().why.unwrap();
+        assert!(why.contains(["no copy", "were adopted"][round]), "{why}");
+
+        scene.world.tick(minutes(6));
+        let task = volumes::next_task(&scene.world.state, scene.world.now).expect("a snapshot is due");
+        scene.world.apply(task).unwrap();
+        let location = Location { place: Place::Storage(crate::backups::URL.into()), path: round.to_string() };
+        let names = scene.world.state.volumes_of(&shop()).unwrap().volumes.keys().cloned().collect();
+        scene.step(TaskStep::Reserve(vec![location.clone()]));
+        scene.step(TaskStep::Stored(VolumeSnapshot::new(scene.world.now, location, 1, Digest::of(b""), names).into()));
+        assert_eq!(volumes::next_task(&scene.world.state, scene.world.now), None);
     }
 }
 

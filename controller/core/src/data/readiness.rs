@@ -259,6 +259,9 @@ impl Target<'_> {
             let are_new = self.are_new(uncopied.iter().map(|(_, volume)| *volume));
             return self.verdict_on_gap(row, &format!("the target has no copy of the volume {name}"), are_new);
         }
+        if let Some(at) = volumes::filled_after(state, row, copy.snapshot) {
+            return self.verdict_on_gap(row, "the target lacks files that were adopted or imported", self.is_new(at));
+        }
         // The data of a rescued cluster does not change until it is restored.
         let is_scheduled = !every.is_zero() && !state.awaits_rescue(row);
         if is_scheduled && volumes::must_replace_last_snapshot(state, row) {

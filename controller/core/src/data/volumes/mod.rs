@@ -158,7 +158,7 @@ fn due_for_target(state: &State, row: &VolumesRow, now: Timestamp) -> Option<Tim
     let since = state.backups()?.progress.since;
     let oldest = match state.copies_of(&row.app).and_then(|copies| copies.snapshots.last()) {
         Some(last) if must_replace_last_snapshot(state, row) => last.at,
-        Some(last) => not_in(row, last).map(|(_, volume)| volume.created_at).min()?,
+        Some(last) => not_in(row, last).map(|(_, one)| one.created_at).chain(filled_after(state, row, last)).min()?,
         None => row.volumes.values().map(|volume| volume.created_at).min()?,
     };
     // An app that never starts gets its snapshot all the same.
@@ -172,6 +172,13 @@ pub(crate) fn not_in<'a>(
     snapshot: &'a VolumeSnapshot,
 ) -> impl Iterator<Item = (&'a String, &'a Volume)> {
     row.volumes.iter().filter(|(name, volume)| !snapshot.volumes.contains(*name) || snapshot.at < volume.created_at)
+}
+
+/// When files that were written earlier have entered the volumes, if the snapshot is from before that.
+pub(crate) fn filled_after(state: &State, row: &VolumesRow, snapshot: &VolumeSnapshot) -> Option<Timestamp> {
+    let fills = |action: &VolumeAction| matches!(action, VolumeAction::Adopt(_) | VolumeAction::Import { .. });
+    let mut later = state.copies_of(&row.app)?.ended.iter().filter(|task| task.at > snapshot.at);
+    later.find(|task| task.error.is_none() && fills(&task.action)).map(|task| task.at)
 }
 
 /// Whether the last snapshot has lost files, or belongs in another place.
