@@ -619,6 +619,7 @@ fn copies_of_volumes(text: &mut String) {
         RepositoryJob::Restore { snapshot: id, folders: folders() },
         RepositoryJob::Export { snapshot: id, path: "data".into() },
         RepositoryJob::List { snapshot: id, path: "data".into() },
+        RepositoryJob::Check { snapshot: id },
     ];
     let transfers = jobs.map(|job| Transfer::UseRepository { password: "p".into(), job }).into_iter().chain([
         Transfer::StoreRepository { folder: folder() },

@@ -181,6 +181,10 @@ pub enum RepositoryJob {
         snapshot: Digest,
         path: String,
     },
+    /// Reports damage if a pack of the repository or a part of this snapshot is missing. From feature level 8 on.
+    Check {
+        snapshot: Digest,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

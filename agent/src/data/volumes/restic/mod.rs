@@ -42,6 +42,7 @@ fn run(volumes: &Volumes, password: &str, job: RepositoryJob, remote: &Arc<Remot
         }
         RepositoryJob::Export { snapshot, path } => open(snapshot)?.export(&path, remote.output()),
         RepositoryJob::List { snapshot, path } => open(snapshot)?.list(&path, remote.output()),
+        RepositoryJob::Check { snapshot } => open(snapshot)?.check(),
     }
 }
 

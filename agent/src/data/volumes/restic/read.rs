@@ -1,18 +1,18 @@
-//! Restores, exports and lists a snapshot. The library's own restore only logs what it could not do.
+//! Restores, exports, lists and checks a snapshot. The library's own restore only logs what it could not do.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use pontoon_model::{Digest, FileType, SnapshotFile, Timestamp};
-use pontoon_proto::volumes::Attributes;
-use rustic_core::repofile::{BlobType, Node, NodeType};
+use pontoon_proto::volumes::{Attributes, FileKind, RepositoryFile};
+use rustic_core::repofile::{BlobType, IndexFile, Node, NodeType};
 use rustic_core::{Credentials, DataId, IndexedFullStatus, Repository, TreeId};
 use tempfile::TempDir;
 
-use super::remote::Remote;
+use super::remote::{Remote, digest};
 use super::{brief, nodes, repository};
 use crate::data::volumes::Roots;
 use crate::data::volumes::archive::Archive;
@@ -129,6 +129,30 @@ impl Snapshot {
             archive.add(path, kind, &attributes, content)
         })?;
         archive.finish()
+    }
+
+    /// Reads the index and the lists of files, but no file's content.
+    pub(super) fn check(&self) -> io::Result<()> {
+        let mut needed = Vec::new();
+        for index in self.repository.stream_files::<IndexFile>().map_err(brief)? {
+            needed.extend(index.map_err(brief)?.1.packs.iter().map(|pack| (digest(&pack.id), pack.pack_size().into())));
+        }
+        // After the index, which never names a pack that is not stored yet.
+        let stored = HashSet::<(Digest, u64)>::from_iter(self.remote.files(FileKind::Pack)?);
+        if let Some(&(id, _)) = needed.iter().find(|pack| !stored.contains(pack)) {
+            let file = RepositoryFile { kind: FileKind::Pack, id };
+            return Err(self.remote.damaged(&format!("its file {file} is missing or cut off")));
+        }
+        let mut trees = vec![self.root];
+        while let Some(tree) = trees.pop() {
+            for node in self.children(tree)? {
+                trees.extend(node.subtree);
+                for chunk in node.content.iter().flatten() {
+                    self.repository.get_index_entry(chunk).map_err(damaged(&self.remote, "its index"))?;
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn list(&self, path: &str, mut to: impl Write) -> io::Result<()> {

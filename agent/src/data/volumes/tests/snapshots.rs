@@ -203,6 +203,22 @@ async fn a_damaged_repository_fails_a_restore_and_is_found_by_a_later_snapshot()
 }
 
 #[tokio::test]
+async fn a_check_misses_any_pack_or_index() {
+    let mut scene = Scene::new("true");
+    for file in ["one", "two"] {
+        scene.source.sh(&format!("head -c 100000 /dev/urandom >{file}"));
+        scene.back_up().await.unwrap().unwrap();
+    }
+    let check = || scene.run(&scene.store, PASSWORD, RepositoryJob::Check { snapshot: scene.snapshots[1].0 });
+    check().await.unwrap();
+    for file in sh(&scene.repository(), "ls data/*/* index/*").lines() {
+        sh(&scene.repository(), &format!("mv {file} away"));
+        assert!(check().await.unwrap_err().to_string().contains("the snapshot is damaged"), "{file}");
+        sh(&scene.repository(), &format!("mv away {file}"));
+    }
+}
+
+#[tokio::test]
 async fn a_snapshot_is_listed_and_exported() {
     let mut scene = Scene::new(ODD_FILES);
     scene.back_up().await.unwrap().unwrap();

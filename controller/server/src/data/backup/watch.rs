@@ -117,6 +117,8 @@ impl TargetWatcher {
         let has_recovered = !is_usable(&row.check.findings) && note.findings.unshared.is_empty();
         if note.files_at.is_some() || lost_last.is_some() || has_recovered {
             note.losses = copier.changed_losses(state, &target, url).await?;
+            // A slow host must not look like a target that does not respond.
+            let _ = timeout(ROUND_TIMEOUT / 2, copier.check_repositories(state, url, &note.losses)).await;
             let mut missing = self.lost_backups(row, &stored).await?;
             missing.extend(lost_last.cloned());
             let of_latest = self.lost_of_latest(state, row, &latest::folder(&place, cluster)).await?;

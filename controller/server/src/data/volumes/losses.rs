@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use pontoon_core::State;
+use pontoon_core::level::STORED_STATE;
 use pontoon_model::{
-    AppName, ChunkSeries, Copies, CopiesRow, HostName, Location, Loss, Place, Timestamp, VolumeSnapshot,
+    AppName, ChunkSeries, Copies, CopiesRow, HostName, HostState, Location, Loss, Place, Timestamp, VolumeSnapshot,
 };
 use pontoon_proto::Transfer;
-use pontoon_proto::volumes::{FileKind, RepositoryFile};
+use pontoon_proto::volumes::{FileKind, RepositoryFile, RepositoryJob};
 
 use super::{Copier, chunks};
 use crate::data::backup::{Target, TargetError};
@@ -39,7 +40,33 @@ impl Copier {
         Ok(self.changes(holes(state, target, url).await?).await)
     }
 
-    /// The same for what is stored on a host.
+    /// Has hosts look into the newest incremental snapshots in the target, and records damage. `losses` are new.
+    pub(crate) async fn check_repositories(&self, state: &State, url: &str, losses: &Losses) {
+        let place = Place::Storage(url.to_owned());
+        let can_check = |host: &&HostName| {
+            state.host(host).is_some_and(|host| host.state == HostState::Up && host.facts.level >= STORED_STATE)
+        };
+        for row in state.copies().filter(|_| state.feature_level() >= STORED_STATE) {
+            let loss =
+                |one: &VolumeSnapshot| *losses.get(&row.app).and_then(|new| new.get(&one.number)).unwrap_or(&one.loss);
+            let is_due = |one: &&VolumeSnapshot| one.added.is_some() && one.unverified.is_none() && loss(one).is_none();
+            let Some(snapshot) = snapshots_in(&row.copies, &place).last().filter(is_due) else { continue };
+            let own = state.volumes_of(&row.app).map(|volumes| &volumes.host);
+            let Some(host) = own.into_iter().chain(state.hosts().map(|host| &host.name)).find(can_check) else {
+                return;
+            };
+            // A snapshot that is being taken checks the repository itself, and may be rewriting its index.
+            if self.feed.look(|state| state.volume_task(&row.app).is_some()) {
+                continue;
+            }
+            let job = RepositoryJob::Check { snapshot: snapshot.digest };
+            if let Err(error) = self.use_repository(&row.app, &snapshot.location, host, job, None).await {
+                tracing::warn!(%error, app = %row.app, "the check of a repository has failed");
+            }
+        }
+    }
+
+    /// The same as [`Self::changed_losses`] for what is stored on a host.
     pub(super) async fn changed_losses_on(&self, state: &State, host: &HostName) -> io::Result<Losses> {
         let (place, mut all) = (Place::Host(host.clone()), Vec::new());
         for row in state.copies().filter(|row| snapshots_in(&row.copies, &place).next().is_some()) {
@@ -131,7 +158,7 @@ fn folders(copies: &Copies, place: &Place, locate: impl Fn(&ChunkSeries, u64) ->
     folders
 }
 
-/// Which packs an incremental snapshot needs is encrypted. Its agent checks that before each snapshot.
+/// Which packs an incremental snapshot needs is encrypted. See [`Copier::check_repositories`].
 fn is_stored(snapshot: &VolumeSnapshot, files: &Files) -> bool {
     let path = &snapshot.location.path;
     if snapshot.added.is_none() {
