@@ -186,8 +186,8 @@ impl Page {
             }
             Self::NoServo { host, reason } => format!("{host} cannot answer now: {reason}\n"),
             Self::Unreachable { host, tried } => format!(
-                "{host} cannot answer now: {tried} attempt(s), and no servo could be reached. The request was not processed; \
-                 try again.\n"
+                "{host} cannot answer now: {tried} attempt(s), and no servo could be reached. The request was not \
+                 processed; try again.\n"
             ),
             Self::Broken { host, servos: 0 | 1 } => format!(
                 "A servo of {host} closed the connection before it answered. The request may have been processed.\n"

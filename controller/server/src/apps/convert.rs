@@ -201,8 +201,8 @@ fn other_versions(state: &State, app: &App, row: &Deployment) -> Option<String> 
     let mut copies = adoption::set_aside_of(state, app).map(|(_, copy)| copy);
     let copy = copies.find(|copy| copy.fate == Fate::Conflicting && !row.adopted.is_empty())?;
     Some(format!(
-        "servo {} wrote other versions of files in {}, so the app runs without those. `pontoon volume adopt --prefer {} \
-         --app {}` uses them instead",
+        "servo {} wrote other versions of files in {}, so the app runs without those. `pontoon volume adopt \
+         --prefer {} --app {}` uses them instead",
         copy.servo,
         copy.describe_paths(),
         copy.name(),

@@ -247,7 +247,7 @@ impl ForgeClient {
         self.send(Method::POST, &all, body).await?["id"].as_u64().ok_or(ForgeError::Unknown)
     }
 
-    /// `is_checked`: whether the forge checks the certificate, which it cannot if the cluster's authority has signed it.
+    /// `is_checked`: whether the forge checks the certificate, which it cannot for the cluster's own authority.
     pub(super) async fn add_webhook(&mut self, url: &str, secret: &str, is_checked: bool) -> Result<(), ForgeError> {
         self.remove_webhook(url).await?;
         let insecure_ssl = if is_checked { "0" } else { "1" };

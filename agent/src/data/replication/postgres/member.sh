@@ -110,7 +110,7 @@ start() { # standby|primary [OPTION]
     [ "$(without_ours <$auto)" = "$(<$auto)" ] || replace_settings <$auto
     [ "$1" = primary ] || { touch $PGDATA/standby.signal && sync $PGDATA; }
     rm -f $PGDATA/postmaster.pid /{tmp,data}/.s.PGSQL.* /tmp/member.pid
-    # A single server may have been stopped while it deleted a member's slot. PostgreSQL does not start with half of one.
+    # A single server may have been stopped while it deleted a slot. PostgreSQL does not start with half of one.
     find $PGDATA/pg_replslot -mindepth 1 -maxdepth 1 -type d -empty -delete
     level=$(postgres -C wal_level) slots=$(postgres -C max_replication_slots)
     # Options win over ALTER SYSTEM. After a crash, commits that no standby has would be visible, so the agent restarts it.
