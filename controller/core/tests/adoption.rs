@@ -369,7 +369,7 @@ fn files_that_enter_a_volume_after_its_snapshot_need_another() {
         scene.converge();
         let parts = readiness::parts(&scene.world.state, &[].into(), scene.world.now);
         let why = parts.into_iter().find(|part| part.kind == RescuePartKind::Volumes).unwrap().why.unwrap();
-        assert!(why.contains(["no copy", "were adopted"][round]), "{why}");
+        assert!(why.contains(["no copy", "was adopted"][round]), "{why}");
 
         scene.world.tick(minutes(6));
         let task = volumes::next_task(&scene.world.state, scene.world.now).expect("a snapshot is due");
@@ -380,6 +380,19 @@ fn files_that_enter_a_volume_after_its_snapshot_need_another() {
         scene.step(TaskStep::Stored(VolumeSnapshot::new(scene.world.now, location, 1, Digest::of(b""), names).into()));
         assert_eq!(volumes::next_task(&scene.world.state, scene.world.now), None);
     }
+    scene.world.tick(minutes(1));
+    let restore = VolumeAction::Restore { snapshot: 1, to: None, until: None, from: None };
+    scene.world.apply(StartVolumeTask::new(shop(), restore)).unwrap();
+    let row = scene.world.state.volumes_of(&shop()).unwrap().clone();
+    let attempt = scene.world.state.volume_task(&shop()).unwrap().attempt;
+    let folders = row.volumes.keys().map(|name| Location::on(&row.host, VolumesRow::folder_of(&shop(), name, attempt)));
+    scene.step(TaskStep::Reserve(folders.collect()));
+    scene.step(TaskStep::Halt);
+    scene.world.converge();
+    scene.step(TaskStep::Copied(row.volumes.keys().cloned().collect()));
+    scene.world.converge();
+    scene.world.tick(minutes(6));
+    assert!(volumes::next_task(&scene.world.state, scene.world.now).is_some(), "the restore needs a snapshot too");
 }
 
 #[test]

@@ -260,7 +260,11 @@ impl Target<'_> {
             return self.verdict_on_gap(row, &format!("the target has no copy of the volume {name}"), are_new);
         }
         if let Some(at) = volumes::filled_after(state, row, copy.snapshot) {
-            return self.verdict_on_gap(row, "the target lacks files that were adopted or imported", self.is_new(at));
+            return self.verdict_on_gap(
+                row,
+                "the target lacks what was adopted, imported or restored",
+                self.is_new(at),
+            );
         }
         // The data of a rescued cluster does not change until it is restored.
         let is_scheduled = !every.is_zero() && !state.awaits_rescue(row);

@@ -176,7 +176,11 @@ pub(crate) fn not_in<'a>(
 
 /// When files that were written earlier have entered the volumes, if the snapshot is from before that.
 pub(crate) fn filled_after(state: &State, row: &VolumesRow, snapshot: &VolumeSnapshot) -> Option<Timestamp> {
-    let fills = |action: &VolumeAction| matches!(action, VolumeAction::Adopt(_) | VolumeAction::Import { .. });
+    let fills = |action: &VolumeAction| match action {
+        // PostgreSQL begins a new history, which needs its own base backup.
+        VolumeAction::Restore { snapshot: restored, .. } => *restored != snapshot.number && snapshot.base.is_none(),
+        other => matches!(other, VolumeAction::Adopt(_) | VolumeAction::Import { .. }),
+    };
     let mut later = state.copies_of(&row.app)?.ended.iter().filter(|task| task.at > snapshot.at);
     later.find(|task| task.error.is_none() && fills(&task.action)).map(|task| task.at)
 }
