@@ -211,8 +211,13 @@ fn a_file_that_is_saved_by_renaming_is_in_snapshots_and_restores_and_one_offs() 
     save("exec", "fourth")?;
     shop.run("volume snapshot")?;
     save("exec", "damaged")?;
+    shell("exec", "echo later >other.json")?;
+    ensure!(shop.run("volume restore --yes").is_err_and(|refusal| refusal.to_string().contains("could not be undone")));
+    shop.run("volume adopt")?;
     shop.run("volume restore --yes")?;
     ensure!(shell("exec", "cat state.json")? == "fourth");
+    shop.run("volume restore 2 --yes")?;
+    ensure!(shell("exec", "cat state.json other.json")? == "damaged\nlater");
 
     save("exec", "fifth")?;
     shop.run("volume remove loose-files --yes")?;

@@ -55,7 +55,7 @@ pub(crate) async fn show(
 }
 
 pub(crate) async fn start(
-    Context(cluster): Context<Cluster>,
+    Context(api): Context<Api>,
     caller: Caller,
     key: Key,
     Owner(app): Owner,
@@ -76,12 +76,15 @@ pub(crate) async fn start(
     }
     if let VolumeAction::UseReplica { how, .. } = action {
         // Controllers of an earlier version could not read the command. They have no replicas.
-        volume_replica::usable(&state, &app, how, cluster.feed.now())?;
+        volume_replica::usable(&state, &app, how, api.cluster.feed.now())?;
     }
     if let VolumeAction::Restore { from: Some(source), .. } = &mut action {
         *source = Owner::of(&state, &caller, source)?.0;
     }
-    task::start(&cluster, &caller, key, app, action).await
+    if matches!(action, VolumeAction::Restore { .. }) {
+        super::adoption::guards::check_may_restore(&api, &state, &app).await?;
+    }
+    task::start(&api.cluster, &caller, key, app, action).await
 }
 
 pub(crate) async fn cancel(
