@@ -32,6 +32,8 @@ const MOST_DEPTH: usize = 4;
 const MOST_REQUESTS: usize = 12;
 /// How much of a file is compared.
 const COMPARED: usize = 1_024;
+/// SQLite's header has a counter after this, which changes with every write.
+const COMPARED_OF_DATABASE: usize = 16;
 
 /// `downloads` is the value of [`DOWNLOADS`].
 pub(super) async fn probe(visitor: &Visitor<'_>, insides: &Insides, downloads: &str) -> Vec<Symptom> {
@@ -54,8 +56,12 @@ fn loose_files(process: &Path) -> std::io::Result<Folder> {
 async fn check(visitor: &Visitor<'_>, path: &Path, start: &[u8]) -> Option<Symptom> {
     let mut url = visitor.home()?;
     url.set_path(path.to_str()?);
-    let response = visitor.get(Get { url: &url, accept: "*/*", cookies: "", kept: COMPARED }).await?;
+    let response = visitor.get(Get { url: &url, accept: "*/*", cookies: "", kept: compared(path) }).await?;
     (response.status() == 200 && response.body() == start).then(|| Symptom::FileExposed { path: url.path().into() })
+}
+
+fn compared(path: &Path) -> usize {
+    if is_database(path) { COMPARED_OF_DATABASE } else { COMPARED }
 }
 
 /// The paths at which private files may be served, each with the start of its file. Databases come first.
@@ -73,7 +79,7 @@ fn candidates(source: &Folder) -> Vec<(PathBuf, Vec<u8>)> {
     });
     let with_start = |(path, served): (&PathBuf, &Path)| {
         let mut start = Vec::new();
-        source.file(path).ok()?.take(COMPARED as u64).read_to_end(&mut start).ok()?;
+        source.file(path).ok()?.take(compared(path) as u64).read_to_end(&mut start).ok()?;
         Some((served.to_owned(), start))
     };
     paths.filter_map(with_start).take(MOST_REQUESTS).collect()
@@ -121,6 +127,15 @@ mod tests {
         let process = folder_with("root/.pontoon/files/app/a.db=rows");
         std::os::unix::fs::symlink("/app", process.path().join("cwd")).unwrap();
         let (address, _) = serve(&[("GET /a.db", "200 X||rows"), ("", "200 X||page")]).await;
+        let insides = Insides { process: Some(process.path().into()), ..Insides::default() };
+        let found = probe(&Visitor::new(address, "shop"), &insides, "").await;
+        assert_eq!(found, [Symptom::FileExposed { path: "/a.db".into() }]);
+    }
+
+    #[tokio::test]
+    async fn a_database_is_exposed_although_it_changes_during_the_request() {
+        let process = folder_with("cwd/a.db=SQLite_format_3_counter_1");
+        let (address, _) = serve(&[("GET /a.db", "200 X||SQLite_format_3_counter_2"), ("", "200 X||page")]).await;
         let insides = Insides { process: Some(process.path().into()), ..Insides::default() };
         let found = probe(&Visitor::new(address, "shop"), &insides, "").await;
         assert_eq!(found, [Symptom::FileExposed { path: "/a.db".into() }]);

@@ -128,6 +128,10 @@ impl Comparer {
             if has_new_health_path(&state, deployment, live) {
                 severe.retain(|symptom| !matches!(symptom, Symptom::PageFails { status: 400..500, .. }));
             }
+            // The live servo sleeps, or was stopped before it could answer.
+            if !before.as_ref().is_some_and(|live| live.has_answered) && has_same_files(&state, deployment, live) {
+                severe.clear();
+            }
             let found = findings::describe(&state, app, &severe);
             // The cause comes last.
             let cause = found.last();
@@ -209,6 +213,11 @@ impl Comparer {
 fn has_new_health_path(state: &State, deployment: &Deployment, live: Option<Live>) -> bool {
     let path = |number| state.release(&deployment.app, number)?.health.path.as_ref();
     path(deployment.release).is_some_and(|new| live.and_then(|live| path(live.release)) != Some(new))
+}
+
+fn has_same_files(state: &State, deployment: &Deployment, live: Option<Live>) -> bool {
+    let bundle = |number| Some(state.release(&deployment.app, number)?.bundle);
+    live.is_some_and(|live| bundle(live.release) == bundle(deployment.release))
 }
 
 /// A servo of the deployment that takes requests.
