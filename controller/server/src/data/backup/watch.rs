@@ -118,12 +118,18 @@ impl TargetWatcher {
         if note.files_at.is_some() || lost_last.is_some() || has_recovered {
             note.losses = copier.changed_losses(state, &target, url).await?;
             // A slow host must not look like a target that does not respond.
-            let _ = timeout(ROUND_TIMEOUT / 2, copier.check_repositories(state, url, &note.losses)).await;
+            let deadline = Instant::now() + ROUND_TIMEOUT / 2;
+            let unchecked = copier.check_repositories(state, url, &note.losses, deadline).await;
             let mut missing = self.lost_backups(row, &stored).await?;
             missing.extend(lost_last.cloned());
             let of_latest = self.lost_of_latest(state, row, &latest::folder(&place, cluster)).await?;
             note.findings.set_missing(&Vec::from_iter(missing.into_iter().chain(of_latest)));
             note.files_at = Some(now);
+            // Without a request that is no problem, since each snapshot checks its own repository.
+            if row.check.asked > row.check.files_at && !unchecked.is_empty() {
+                let apps = unchecked.join(", ");
+                return Err(TargetError::Local(format!("the snapshots of these apps were not read: {apps}")));
+            }
         }
         Ok(())
     }

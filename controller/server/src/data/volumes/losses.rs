@@ -2,17 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
+use std::time::Duration;
 
 use pontoon_core::State;
 use pontoon_core::level::STORED_STATE;
 use pontoon_model::{
-    AppName, ChunkSeries, Copies, CopiesRow, HostName, HostState, Location, Loss, Place, Timestamp, VolumeSnapshot,
+    AppName, ChunkSeries, Copies, CopiesRow, HostName, HostState, Location, Loss, Place, Timestamp, VolumeAction,
+    VolumeSnapshot,
 };
 use pontoon_proto::Transfer;
 use pontoon_proto::volumes::{FileKind, RepositoryFile, RepositoryJob};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Copier, chunks};
 use crate::data::backup::{Target, TargetError};
+
+const SNAPSHOT_POLL: Duration = Duration::from_millis(200);
 
 /// The paths of the files in a place.
 type Files = BTreeSet<String>;
@@ -41,29 +47,53 @@ impl Copier {
     }
 
     /// Has hosts look into the newest incremental snapshots in the target, and records damage. `losses` are new.
-    pub(crate) async fn check_repositories(&self, state: &State, url: &str, losses: &Losses) {
+    /// Returns the apps that were not checked by `deadline`, each with the reason.
+    pub(crate) async fn check_repositories(
+        &self,
+        state: &State,
+        url: &str,
+        losses: &Losses,
+        deadline: Instant,
+    ) -> Vec<String> {
         let place = Place::Storage(url.to_owned());
+        let is_due = |row: &&Arc<CopiesRow>| {
+            let loss =
+                |one: &VolumeSnapshot| *losses.get(&row.app).and_then(|new| new.get(&one.number)).unwrap_or(&one.loss);
+            newest_incremental(&row.copies, &place).is_some_and(|newest| loss(newest).is_none())
+        };
+        let mut due = Vec::from_iter(state.copies().filter(is_due).filter(|_| state.feature_level() >= STORED_STATE));
+        due.sort_by_key(|row| takes_snapshot(state, &row.app));
+        let mut unchecked = Vec::new();
+        for row in due {
+            let checked = timeout_at(deadline, self.check_repository(&row.app, &place)).await;
+            if let Err(error) = checked.unwrap_or_else(|_| Err(io::Error::other("the time has run out"))) {
+                tracing::warn!(%error, app = %row.app, "could not check a repository");
+                unchecked.push(format!("{} ({})", row.app, super::shortened(&error)));
+            }
+        }
+        unchecked
+    }
+
+    /// Damage is no error, since the state has it then.
+    async fn check_repository(&self, app: &AppName, place: &Place) -> io::Result<()> {
+        // A snapshot may be rewriting the index.
+        while self.feed.look(|state| takes_snapshot(state, app)) {
+            sleep(SNAPSHOT_POLL).await;
+        }
+        let state = self.feed.snapshot();
+        let Some(snapshot) = state.copies_of(app).and_then(|copies| newest_incremental(copies, place)) else {
+            return Ok(());
+        };
         let can_check = |host: &&HostName| {
             state.host(host).is_some_and(|host| host.state == HostState::Up && host.facts.level >= STORED_STATE)
         };
-        for row in state.copies().filter(|_| state.feature_level() >= STORED_STATE) {
-            let loss =
-                |one: &VolumeSnapshot| *losses.get(&row.app).and_then(|new| new.get(&one.number)).unwrap_or(&one.loss);
-            let is_due = |one: &&VolumeSnapshot| one.added.is_some() && one.unverified.is_none() && loss(one).is_none();
-            let Some(snapshot) = snapshots_in(&row.copies, &place).last().filter(is_due) else { continue };
-            let own = state.volumes_of(&row.app).map(|volumes| &volumes.host);
-            let Some(host) = own.into_iter().chain(state.hosts().map(|host| &host.name)).find(can_check) else {
-                return;
-            };
-            // A snapshot that is being taken checks the repository itself, and may be rewriting its index.
-            if self.feed.look(|state| state.volume_task(&row.app).is_some()) {
-                continue;
-            }
-            let job = RepositoryJob::Check { snapshot: snapshot.digest };
-            if let Err(error) = self.use_repository(&row.app, &snapshot.location, host, job, None).await {
-                tracing::warn!(%error, app = %row.app, "the check of a repository has failed");
-            }
-        }
+        let own = state.volumes_of(app).map(|volumes| &volumes.host);
+        let host = own.into_iter().chain(state.hosts().map(|host| &host.name)).find(can_check);
+        let host = host.ok_or_else(|| io::Error::other("no host is up to read them"))?;
+        let job = RepositoryJob::Check { snapshot: snapshot.digest };
+        let Err(error) = self.use_repository(app, &snapshot.location, host, job, None).await else { return Ok(()) };
+        let is_damaged = |state: &State| Some(state.copies_of(app)?.repository(&snapshot.location)?.damaged);
+        if self.feed.look(is_damaged) == Some(true) { Ok(()) } else { Err(error) }
     }
 
     /// The same as [`Self::changed_losses`] for what is stored on a host.
@@ -135,6 +165,15 @@ async fn holes<'a>(state: &'a State, target: &Target, url: &str) -> Result<Holes
 /// The snapshots that need files in `place`.
 fn snapshots_in<'a>(copies: &'a Copies, place: &Place) -> impl Iterator<Item = &'a VolumeSnapshot> {
     copies.snapshots.iter().filter(move |snapshot| copies.places_of(snapshot).any(|other| other == place))
+}
+
+/// `None` if the newest snapshot in `place` is a full copy, or is known to be damaged.
+fn newest_incremental<'a>(copies: &'a Copies, place: &Place) -> Option<&'a VolumeSnapshot> {
+    snapshots_in(copies, place).last().filter(|one| one.added.is_some() && one.unverified.is_none())
+}
+
+fn takes_snapshot(state: &State, app: &AppName) -> bool {
+    state.volume_task(app).is_some_and(|task| task.action == VolumeAction::Snapshot)
 }
 
 fn holes_of<'a>(state: &State, row: &'a CopiesRow, place: &Place, files: &Files) -> Holes<'a> {
