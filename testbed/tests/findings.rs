@@ -164,7 +164,8 @@ fn an_app_keeps_what_it_writes_without_being_asked_and_no_request_fails() -> Res
     let pruned = shop.0.run(&["project", "apply", &file.path().to_string_lossy(), "--prune"])?;
     ensure!(pruned.code == 1 && format!("{pruned:?}").contains("shop has written /app/photos"), "{pruned:?}");
 
-    let (is_done, mut visits) = (std::sync::atomic::AtomicBool::new(false), 0_u32);
+    // The live release must serve its database file already, or the next one would be the first to expose it.
+    let (is_done, mut visits) = (std::sync::atomic::AtomicBool::new(false), shop.get("/do/count")?.parse::<u32>()?);
     let restarted = std::thread::scope(|scope| {
         let restarting = scope.spawn(|| {
             let restarted = shop.0.run(&["env", "set", "A=1", "--app", "shop"]);
@@ -213,6 +214,13 @@ fn a_file_that_is_saved_by_renaming_is_in_snapshots_and_restores_and_one_offs() 
     save("exec", "damaged")?;
     shell("exec", "echo later >other.json")?;
     ensure!(shop.run("volume restore --yes").is_err_and(|refusal| refusal.to_string().contains("could not be undone")));
+    let folder = tempfile::tempdir()?;
+    std::fs::write(folder.path().join("a"), "a")?;
+    let imported = shop.run(&format!("volume import {} --volume loose-files --yes", folder.path().display()));
+    ensure!(
+        imported.as_ref().is_err_and(|refusal| refusal.to_string().contains("could not be undone")),
+        "{imported:?}"
+    );
     shop.run("volume adopt")?;
     shop.run("volume restore --yes")?;
     ensure!(shell("exec", "cat state.json")? == "fourth");

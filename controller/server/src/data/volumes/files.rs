@@ -24,15 +24,15 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::{ReaderStream, StreamReader};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::adoption::guards::check_may_restore;
 use super::owner::Owner;
 use super::streams::Data;
 use super::{Copier, task};
+use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot, state_at};
-use crate::rest::{Api, Cluster};
-use crate::sessions::Tunnels;
 use crate::sessions::send_to_host;
 
 /// How long a client may send nothing.
@@ -61,30 +61,23 @@ pub(crate) async fn import(
             }
         }
     };
-    tokio::join!(
-        passing,
-        receive(
-            &api.cluster,
-            &api.tunnels,
-            &caller,
-            &app,
-            volume,
-            outside_links,
-            ReceiverStream::new(receiver).boxed()
-        )
-    )
-    .1
+    let data = ReceiverStream::new(receiver).boxed();
+    tokio::join!(passing, receive(&api, &caller, &app, volume, outside_links, data)).1
 }
 
 async fn receive(
-    cluster: &Cluster,
-    tunnels: &Tunnels,
+    api: &Api,
     caller: &Caller,
     app: &AppName,
     volume: String,
     outside_links: bool,
     data: Data,
 ) -> ApiResult<Applied<Changed>> {
+    let (cluster, tunnels) = (&api.cluster, &api.tunnels);
+    let state = cluster.feed.snapshot();
+    if state.releases_with_volumes(app).any(|release| has_loose_files(release, &volume)) {
+        check_may_restore(api, &state, app).await?;
+    }
     let (_, generation) =
         cluster.propose(Key::none(), command::BeginImport { app: app.clone(), volume: volume.clone() }).await?;
     let state = state_at(&cluster.feed, generation).await?;
@@ -103,6 +96,10 @@ async fn receive(
     }
     let action = VolumeAction::Import { volume, generation };
     task::start(cluster, caller, Key::none(), app.clone(), action).await
+}
+
+fn has_loose_files(release: &pontoon_model::Release, volume: &str) -> bool {
+    release.settings.volumes.get(volume).is_some_and(|mount| mount.path == pontoon_model::Written::LOOSE_FILES)
 }
 
 pub(crate) async fn list(
