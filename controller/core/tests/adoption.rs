@@ -367,11 +367,16 @@ fn files_that_enter_a_volume_after_its_snapshot_need_another() {
         scene.write(&["/app/uploads"]);
         scene.ask_adoption().unwrap();
         scene.converge();
+        // More tasks than the state remembers.
+        for _ in 0..11 {
+            scene.ask_adoption().unwrap();
+            scene.converge();
+        }
         let parts = readiness::parts(&scene.world.state, &[].into(), scene.world.now);
         let why = parts.into_iter().find(|part| part.kind == RescuePartKind::Volumes).unwrap().why.unwrap();
-        assert!(why.contains(["no copy", "was adopted"][round]), "{why}");
+        assert!(why.contains(["no copy", "were adopted"][round]), "{why}");
 
-        scene.world.tick(minutes(6));
+        scene.world.tick(minutes(1) / 10);
         let task = volumes::next_task(&scene.world.state, scene.world.now).expect("a snapshot is due");
         scene.world.apply(task).unwrap();
         let location = Location { place: Place::Storage(crate::backups::URL.into()), path: round.to_string() };

@@ -613,8 +613,11 @@ fn rows_with_versions(text: &mut Samples, at: Timestamp) {
         Some(SavedAs { number: 3, volume: "data".into(), task: 6, postgres, by_upgrade: true });
     copies.ended[0].action = VolumeAction::Upgrade { version: PostgresVersion(18), is_rehearsal: true, generation: 7 };
     row(text, "CopiesRow.postgres", &CopiesRow { app: name("db"), copies });
-    let volumes =
-        [("data".into(), Volume { created_at: at, generation: 7, has_files: false, postgres, adopted: None })].into();
+    let volumes = [(
+        "data".into(),
+        Volume { created_at: at, generation: 7, has_files: false, postgres, adopted: None, filled_at: None },
+    )]
+    .into();
     row(text, "VolumesRow.postgres", &VolumesRow { app: name("db"), host: name("a"), volumes });
     let links = [("db".into(), Link { read_only: true, ..link() })].into();
     row(text, "LinksRow.read_only", &LinksRow { app: name("web"), links });
@@ -649,7 +652,8 @@ fn rows_of_adoption(text: &mut Samples, deployment: &Deployment) {
     let files = AppFiles { last: [(ProcessName::web(), (ServoId(2), name("a")))].into(), check, is_restarting: true };
     let mount = VolumeSettings { path: "/uploads".into(), size: None };
     let adopted = Some(AdoptedVolume { app: name("web"), mount, paths: ["/uploads".into()].into() });
-    let volume = Volume { created_at: at, generation: 7, has_files: true, postgres: None, adopted };
+    let volume =
+        Volume { created_at: at, generation: 7, has_files: true, postgres: None, adopted, filled_at: Some(at) };
     let volumes = VolumesRow { app: name("web"), host: name("a"), volumes: [("uploads".into(), volume)].into() };
     row(text, "Volume.adopted", &volumes);
     row(text, "App.files", &App { files, ..App::new(name("web"), at) });
@@ -1730,9 +1734,11 @@ fn golden_bytes_of_every_row() {
         events: [PoolEvent { at, text: "why".into() }].into(),
     };
     row(&mut text, "PoolRow", &pool);
-    let volumes =
-        [("data".into(), Volume { created_at: at, generation: 7, has_files: false, postgres: None, adopted: None })]
-            .into();
+    let volumes = [(
+        "data".into(),
+        Volume { created_at: at, generation: 7, has_files: false, postgres: None, adopted: None, filled_at: None },
+    )]
+    .into();
     row(&mut text, "VolumesRow", &VolumesRow { app: name("web"), host: name("a"), volumes });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("web"), copies: copies(at) });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("db"), copies: archived_copies(at) });

@@ -255,16 +255,12 @@ impl Target<'_> {
             return self.verdict_on_gap(row, "the target has no copy of it", self.are_new(row.volumes.values()));
         };
         let uncopied = Vec::from_iter(volumes::not_in(row, copy.snapshot));
-        if let Some((name, _)) = uncopied.first() {
-            let are_new = self.are_new(uncopied.iter().map(|(_, volume)| *volume));
-            return self.verdict_on_gap(row, &format!("the target has no copy of the volume {name}"), are_new);
-        }
-        if let Some(at) = volumes::filled_after(state, row, copy.snapshot) {
-            return self.verdict_on_gap(
-                row,
-                "the target lacks what was adopted, imported or restored",
-                self.is_new(at),
-            );
+        if let Some((name, volume)) = uncopied.first() {
+            let gap = match volume.filled_at.filter(|_| copy.snapshot.volumes.contains(*name)) {
+                Some(_) => format!("files were adopted, imported or restored into {name} after its last snapshot"),
+                None => format!("the target has no copy of the volume {name}"),
+            };
+            return self.verdict_on_gap(row, &gap, self.are_new(uncopied.iter().map(|(_, volume)| *volume)));
         }
         // The data of a rescued cluster does not change until it is restored.
         let is_scheduled = !every.is_zero() && !state.awaits_rescue(row);
@@ -282,7 +278,7 @@ impl Target<'_> {
     }
 
     fn are_new<'v>(&self, mut volumes: impl Iterator<Item = &'v pontoon_model::Volume>) -> bool {
-        volumes.all(|volume| self.is_new(volume.created_at))
+        volumes.all(|volume| self.is_new(volume.changed_at()))
     }
 
     /// `gap` says what the target lacks. This adds whether a snapshot will close it.

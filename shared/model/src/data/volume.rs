@@ -92,6 +92,16 @@ pub struct Volume {
     /// Recorded when the app that has adopted it is removed, for the next app of that name.
     #[since(8)]
     pub adopted: Option<AdoptedVolume>,
+    /// When an adoption, import or restore has last brought files that its newest snapshot lacked.
+    #[since(8)]
+    pub filled_at: Option<Timestamp>,
+}
+
+impl Volume {
+    /// A snapshot from before this time lacks more than what the app has written since.
+    pub fn changed_at(&self) -> Timestamp {
+        self.filled_at.unwrap_or(self.created_at)
+    }
 }
 
 /// What the live release knew of an adopted volume.

@@ -221,7 +221,9 @@ impl State {
         if let Some(row) = self.volumes_of(&owner).cloned() {
             let mut changed = pontoon_model::VolumesRow::clone(&row);
             for (name, volume) in &mut changed.volumes {
-                volume.has_files |= row.folder(name).is_some_and(|folder| filled.contains(&folder));
+                if row.folder(name).is_some_and(|folder| filled.contains(&folder)) {
+                    (volume.has_files, volume.filled_at) = (true, Some(at));
+                }
             }
             self.put_volumes(&owner, Some(changed));
         }

@@ -31,6 +31,7 @@ impl State {
                 has_files: false,
                 postgres: None,
                 adopted: None,
+                filled_at: None,
             });
         }
         if row.volumes.len() > known {

@@ -153,36 +153,29 @@ pub(crate) fn backs_off(state: &State, app: &AppName, action: &VolumeAction, now
     now.since(last.at) < FIRST_BACKOFF * (1 << doublings)
 }
 
-/// When the backup target should get what it lacks. Data that is older than the target goes there at once.
+/// When the backup target should get what it lacks. Only an empty new volume waits; all other data goes there at once.
 fn due_for_target(state: &State, row: &VolumesRow, now: Timestamp) -> Option<Timestamp> {
     let since = state.backups()?.progress.since;
-    let oldest = match state.copies_of(&row.app).and_then(|copies| copies.snapshots.last()) {
-        Some(last) if must_replace_last_snapshot(state, row) => last.at,
-        Some(last) => not_in(row, last).map(|(_, one)| one.created_at).chain(filled_after(state, row, last)).min()?,
-        None => row.volumes.values().map(|volume| volume.created_at).min()?,
-    };
     // An app that never starts gets its snapshot all the same.
-    let is_urgent = oldest <= since && has_settled(state, &row.app, now);
-    Some(if is_urgent { since } else { oldest.max(since).plus(FIRST_SNAPSHOT) })
+    let due = |changed_at: Timestamp, is_urgent: bool| match is_urgent && has_settled(state, &row.app, now) {
+        true => changed_at.max(since),
+        false => changed_at.max(since).plus(FIRST_SNAPSHOT),
+    };
+    let of_volume = |one: &Volume| due(one.changed_at(), one.filled_at.is_some() || one.created_at <= since);
+    match state.copies_of(&row.app).and_then(|copies| copies.snapshots.last()) {
+        Some(last) if must_replace_last_snapshot(state, row) => Some(due(last.at, last.at <= since)),
+        Some(last) => not_in(row, last).map(|(_, one)| of_volume(one)).min(),
+        None => row.volumes.values().map(of_volume).min(),
+    }
 }
 
-/// The volumes that a snapshot lacks. It may have an earlier volume of the same name.
+/// The volumes that a snapshot lacks, or whose adopted, imported or restored files it lacks. It may have an earlier
+/// volume of the same name.
 pub(crate) fn not_in<'a>(
     row: &'a VolumesRow,
     snapshot: &'a VolumeSnapshot,
 ) -> impl Iterator<Item = (&'a String, &'a Volume)> {
-    row.volumes.iter().filter(|(name, volume)| !snapshot.volumes.contains(*name) || snapshot.at < volume.created_at)
-}
-
-/// When files that were written earlier have entered the volumes, if the snapshot is from before that.
-pub(crate) fn filled_after(state: &State, row: &VolumesRow, snapshot: &VolumeSnapshot) -> Option<Timestamp> {
-    let fills = |action: &VolumeAction| match action {
-        // PostgreSQL begins a new history, which needs its own base backup.
-        VolumeAction::Restore { snapshot: restored, .. } => *restored != snapshot.number && snapshot.base.is_none(),
-        other => matches!(other, VolumeAction::Adopt(_) | VolumeAction::Import { .. }),
-    };
-    let mut later = state.copies_of(&row.app)?.ended.iter().filter(|task| task.at > snapshot.at);
-    later.find(|task| task.error.is_none() && fills(&task.action)).map(|task| task.at)
+    row.volumes.iter().filter(|(name, volume)| !snapshot.volumes.contains(*name) || snapshot.at < volume.changed_at())
 }
 
 /// Whether the last snapshot has lost files, or belongs in another place.

@@ -7,13 +7,13 @@ use std::time::Duration;
 use pontoon_model::operations::StepResult;
 use pontoon_model::{
     AppName, Architecture, CopyKind, Count, Desired, EndedTask, HostName, HostState, LastCopy, Location, ProcessName,
-    RecoveryTarget, Scale, ServiceSettings, Servo, Takeover, Volume, VolumeAction, VolumeTask, VolumesRow,
+    RecoveryTarget, Scale, ServiceSettings, Servo, Takeover, Timestamp, Volume, VolumeAction, VolumeTask, VolumesRow,
 };
 
 use crate::apps::lifecycle::nothing_live;
 use crate::data::commands::{AdvanceVolumeTask, BeginImport, StartVolumeTask, TaskStep};
 use crate::data::{older_volumes, recovery, volume_replica, volumes, wal_archive};
-use crate::level::{CAREFUL_FAILOVER, LOCKS_FOLLOW_DATA, LOSSLESS_FAILOVER};
+use crate::level::{CAREFUL_FAILOVER, LOCKS_FOLLOW_DATA, LOSSLESS_FAILOVER, STORED_STATE};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::placement::{self, RunsOn, Want};
 use crate::state::State;
@@ -504,7 +504,9 @@ impl State {
         for name in names {
             let former = old.as_ref().and_then(|row| row.volumes.get(name));
             let (created_at, adopted) = former.map_or((now, None), |one| (one.created_at, one.adopted.clone()));
-            volumes.insert(name.clone(), Volume { created_at, generation, has_files: true, postgres, adopted });
+            let filled_at = self.filled_at(app, &task.action, former);
+            let volume = Volume { created_at, generation, has_files: true, postgres, adopted, filled_at };
+            volumes.insert(name.clone(), volume);
         }
         let row = VolumesRow { app: app.clone(), host: to.clone(), volumes };
         let used: Vec<Location> = row.folders().into_values().map(|folder| Location::on(to, folder)).collect();
@@ -517,6 +519,20 @@ impl State {
         self.change_task(app, |task| task.scratch.retain(|location| !used.contains(location)));
         self.end_volume_task(app, None);
         Ok(())
+    }
+
+    /// [`Volume::filled_at`] after a task that replaces the folder of `former`.
+    fn filled_at(&self, app: &AppName, action: &VolumeAction, former: Option<&Volume>) -> Option<Timestamp> {
+        // PostgreSQL begins a new history, which gets its own base backup.
+        if self.feature_level() < STORED_STATE || wal_archive::has_base_backups(self, app) {
+            return None;
+        }
+        let newest = self.copies_of(app).and_then(|copies| copies.snapshots.last()).map(|last| last.number);
+        match action {
+            VolumeAction::Restore { snapshot, from: None, .. } if newest == Some(*snapshot) => None,
+            VolumeAction::Restore { .. } | VolumeAction::Import { .. } => Some(self.header.time),
+            _ => former?.filled_at,
+        }
     }
 
     /// The links keep their names, so attached apps need no new variables. The old primary stays stopped.
