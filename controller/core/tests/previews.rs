@@ -91,3 +91,18 @@ fn its_host_name_depends_on_a_secret_and_nobody_else_can_take_it() {
     deploy(&mut other, 0, None);
     assert_ne!(host_of_beside(&other.state, &name("shop"), PREVIEW), host);
 }
+
+#[test]
+fn finalizing_an_upgrade_makes_no_files_of_a_former_canary_test_data() {
+    for (plan, keeps_files) in [(None, true), (Some(PreviewPlan::default()), false)] {
+        let mut world = crate::replica::cluster_at(7, &["a/east"]);
+        world.apply(CreateApp { name: name("shop") }).unwrap();
+        world.build(&name("shop")).unwrap();
+        world.converge();
+        deploy(&mut world, 0, plan);
+        world.converge();
+        world.apply(RaiseFeatureLevel { to: 8 }).unwrap();
+        let servo = world.state.servos().find(|servo| servo.release == PREVIEW && servo.one_off.is_none()).unwrap();
+        assert_eq!(world.state.keeps_files_for(servo).is_some(), keeps_files);
+    }
+}

@@ -186,11 +186,17 @@ impl State {
         }
     }
 
-    /// For those that began below [`SAFE_DEFAULTS`].
+    /// For those that began below [`SAFE_DEFAULTS`], with files that were test data. Others may have been canaries.
     pub(crate) fn mark_running_previews(&mut self) {
         let of_app = |app: &App| {
             let all = self.edge.beside_of(&app.name).iter().filter(|one| one.share == 0);
-            Vec::from_iter(all.filter_map(SideRelease::deployment).filter(|id| app.deployment != Some(*id)))
+            let has_test_data = |row: &&std::sync::Arc<Deployment>| {
+                let has_plan = self.release(&app.name, row.release).is_some_and(|one| one.settings.preview.is_some());
+                has_plan && !app.been_live.contains(&row.release) && app.deployment != Some(row.id)
+            };
+            Vec::from_iter(
+                all.filter_map(|one| self.deployment(one.deployment()?)).filter(has_test_data).map(|row| row.id),
+            )
         };
         for id in Vec::from_iter(self.apps.values().flat_map(|app| of_app(app))) {
             self.mark_as_preview(id, true);
