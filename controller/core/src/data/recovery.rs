@@ -103,8 +103,11 @@ fn restorable(state: &State, row: &VolumesRow) -> Option<DataCopy> {
     let is_usable = |snapshot: &&VolumeSnapshot| is_there(&snapshot.location.place) && snapshot.is_intact();
     let copies = state.copies_of(&row.app)?;
     let snapshot = copies.snapshots.iter().rfind(is_usable)?;
+    let has_all_wal = super::restorable::unreadable_wal(state, copies, snapshot).is_none();
     match copies.restorable().find(|range| range.snapshot == snapshot.number) {
-        Some(range) if is_there(&wal_archive::chunk_place(state, row)) => Some(DataCopy::Archive(range.until)),
+        Some(range) if has_all_wal && is_there(&wal_archive::chunk_place(state, row)) => {
+            Some(DataCopy::Archive(range.until))
+        }
         _ => Some(DataCopy::Snapshot(snapshot.at)),
     }
 }

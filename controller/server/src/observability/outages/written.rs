@@ -19,7 +19,8 @@ pub(crate) struct WrittenFiles(BTreeMap<AppName, BTreeMap<HostName, BTreeSet<Str
 impl WrittenFiles {
     pub(super) fn of(state: &State, reports: &[ReportedUsage]) -> Self {
         let mut found = Self::default();
-        for (servo, place) in crate::apps::unkept::written(state, reports) {
+        let written = crate::apps::unkept::written(state, reports);
+        for (servo, place) in written.filter(|(servo, place)| !adoption::is_adopted(state, &servo.app, &place.path)) {
             let hosts = found.0.entry(servo.app.clone()).or_default();
             hosts.entry(servo.host.clone()).or_default().insert(place.path.clone());
         }
