@@ -286,7 +286,8 @@ fn processes(
     if commands.is_empty() || is_image {
         let web = (rules.web)(files, &named)
             .map_err(|error| if is_image { error } else { stored::offer_start(error, files, history) })?;
-        let is_private = manifest.service.is_some() && commands.is_empty() && history.live_has_web != Some(true);
+        let names_web = commands.contains_key(&ProcessName::web()) || manifest.turns_web_off();
+        let is_private = manifest.service.is_some() && !names_web && history.live_has_web != Some(true);
         let usual = if is_private { ProcessName::server() } else { ProcessName::web() };
         commands.entry(manifest.build.process.clone().unwrap_or(usual)).or_insert(web.command);
         (because, is_site, build) = (vec![web.because], web.is_site, web.build);

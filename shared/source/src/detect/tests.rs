@@ -571,4 +571,7 @@ fn a_service_with_only_a_dockerfile_is_private_unless_it_has_been_public() {
         let detected = detect(&files, &History { live_has_web, ..History::default() }).unwrap();
         assert_eq!(Vec::from_iter(detected.processes.keys().map(ProcessName::as_str)), [process]);
     }
+    let manifest = format!("{manifest}[processes]\nindexer = \"index\"\n");
+    let files = Inspection::from_files(&[("Dockerfile", "FROM search\nCMD search"), ("pontoon.toml", &manifest)]);
+    assert!(!detect(&files, &History::default()).unwrap().processes.contains_key(&ProcessName::web()));
 }
