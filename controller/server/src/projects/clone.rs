@@ -1,6 +1,7 @@
 //! Copies the set-up of a project. Its apps get no release, since they would start with production's keys to other services.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::time::Duration;
 
 use axum::extract::State as Context;
@@ -22,6 +23,9 @@ use crate::rest::params::{find_app, find_project};
 
 /// For a request that waits. The operation goes on after that.
 const TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
+/// Parts of the schemes of their URLs.
+const DATABASE_SCHEMES: [&str; 8] =
+    ["postgres", "mysql", "mariadb", "mongodb", "redis", "valkey", "sqlserver", "libsql"];
 
 pub(crate) async fn clone(
     Context(cluster): Context<Cluster>,
@@ -50,15 +54,22 @@ async fn start(
     caller.check_admin("")?;
     let key = key.raising(EarlyRaise::CloneProject);
     let state = cluster.state_for(key).await?;
-    let cloned = plan(&state, of, to, *with_data)?;
+    let mut cloned = plan(&state, of, to, *with_data)?;
     let mut apps = BTreeMap::new();
     for (old, new) in &cloned.apps {
-        apps.insert(old.clone(), (new.clone(), variables_for(cluster, &state, old, new)?));
+        let mut values = variables_of(cluster, &state, old)?;
+        cloned.notes.extend(drop_outside_databases(old, &mut values));
+        let seal = |(name, value): (&String, &String)| {
+            ApiResult::Ok((name.clone(), cluster.sealing.seal(state.trust(), &place(new, name), value)?))
+        };
+        apps.insert(old.clone(), (new.clone(), values.iter().map(seal).try_collect_map()?));
     }
     for (old, new) in &cloned.databases {
         apps.insert(old.clone(), (new.clone(), BTreeMap::new()));
     }
-    let variables = sealed(cluster, &state, to, &variables(cluster, &state, of)?)?;
+    let mut values = variables(cluster, &state, of)?;
+    cloned.notes.extend(drop_outside_databases(of, &mut values));
+    let variables = sealed(cluster, &state, to, &values)?;
     let create = CreateProject { project: to.clone(), copy: Some(ProjectCopy { of: of.clone(), variables, apps }) };
     let clones = Clones { apps: &cloned.apps, databases: &cloned.databases, with_data: *with_data };
     let plan = steps::clone_project(&state, of, to, clones, caller.as_author());
@@ -111,22 +122,36 @@ fn plan(state: &State, of: &ProjectName, to: &ProjectName, with_data: bool) -> A
 }
 
 /// Without the URLs of attached databases.
-fn variables_for(
-    cluster: &Cluster,
-    state: &State,
-    old: &AppName,
-    new: &AppName,
-) -> ApiResult<BTreeMap<String, Secret>> {
-    let is_attachment = |name: &String| state.links_of(old).any(|(_, link)| link.variable.as_ref() == Some(name));
-    let copy = |(name, value): (&String, &Secret)| {
-        Ok((
-            name.clone(),
-            cluster.sealing.seal(
-                state.trust(),
-                &place(new, name),
-                &cluster.sealing.open_one(&place(old, name), value)?,
-            )?,
-        ))
-    };
-    find_app(state, old)?.env.iter().filter(|(name, _)| !is_attachment(name)).map(copy).try_collect_map()
+fn variables_of(cluster: &Cluster, state: &State, app: &AppName) -> ApiResult<BTreeMap<String, String>> {
+    let is_attachment = |name: &String| state.links_of(app).any(|(_, link)| link.variable.as_ref() == Some(name));
+    let open =
+        |(name, value): (&String, &Secret)| Ok((name.clone(), cluster.sealing.open_one(&place(app, name), value)?));
+    find_app(state, app)?.env.iter().filter(|(name, _)| !is_attachment(name)).map(open).try_collect_map()
+}
+
+/// The copy's migrations would change production's data. Returns a note if there were any.
+fn drop_outside_databases(owner: &dyn Display, values: &mut BTreeMap<String, String>) -> Option<String> {
+    let names = Vec::from_iter(values.extract_if(.., |_, value| is_outside_database(value)).map(|(name, _)| name));
+    let why = "a copy must not use the same database outside the cluster";
+    (!names.is_empty()).then(|| format!("not copied from {owner}: {}, since {why}", names.join(", ")))
+}
+
+/// The names of links and compose services have no dot.
+fn is_outside_database(value: &str) -> bool {
+    let Some((scheme, rest)) = value.split_once("://") else { return false };
+    let host = rest.rsplit('@').next().and_then(|address| address.split(['/', '?']).next()).unwrap_or_default();
+    DATABASE_SCHEMES.iter().any(|known| scheme.contains(known)) && host.contains('.') && !host.starts_with("127.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_urls_of_outside_databases_are_left_out() {
+        let outside = ["postgresql://a:b@db.example.com/shop", "jdbc:mysql://10.0.0.5:3306", "mongodb+srv://a.example"];
+        let others = ["postgres://a.b:c.d@db:5432/a.b", "redis://127.0.0.1", "https://api.example.com", "mysql"];
+        assert!(outside.into_iter().all(is_outside_database));
+        assert!(!others.into_iter().any(is_outside_database));
+    }
 }
