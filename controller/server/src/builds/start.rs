@@ -263,8 +263,8 @@ fn check_stays_private(state: &State, app: &AppName, detected: &Detected) -> Api
         return Ok(());
     }
     Err(ApiError::conflict(format!(
-        "{app} would be open to everybody: {why}. Give it a password with `pontoon http auth`, and deploy again; or \
-         deploy with --force if it may be public"
+        "{app} would be open to everybody: {why}. Run `pontoon http auth password USER --app {app}`, and deploy \
+         again; or deploy with --force if it may be public"
     )))
 }
 

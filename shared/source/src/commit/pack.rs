@@ -67,7 +67,7 @@ impl fmt::Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match self.object {
             Object::Commit(_) => "is a submodule, whose files a push does not have",
-            Object::LargeFile { .. } => "is in Git LFS, and a push has only a pointer to it",
+            Object::LargeFile { .. } => "is in Git LFS, so a push does not have its content",
         };
         write!(
             f,

@@ -45,12 +45,11 @@ pub(super) fn packed(id: &str) -> anyhow::Result<Packed> {
     let wanted = Wanted { commit: id.to_owned(), folder, manifest, with_ignored: is_project() };
     let PackedCommit { mut packed, missing } = HERE.pack(&wanted, &std::env::temp_dir())?;
     packed.warnings.drain(..).for_each(|warning| output::note(&warning));
-    match missing.first() {
-        // A project's ignore files are only applied to its build contexts.
-        Some(first) if is_project() => output::note(&format!("warning: {first}")),
-        Some(first) => anyhow::bail!("{first}"),
-        None => {}
+    // A project's ignore files are only applied to its build contexts.
+    if let Some(first) = missing.first().filter(|_| !is_project()) {
+        anyhow::bail!("{first}");
     }
+    missing.iter().for_each(|file| output::note(&format!("warning: {file}")));
     Ok(packed)
 }
 

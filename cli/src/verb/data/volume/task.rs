@@ -117,7 +117,7 @@ pub(crate) async fn restore_from(
     let replica = before.replica.as_ref().filter(|replica| !replica.source_up);
     if let Some(at) = replica.and_then(|replica| replica.synced_at).filter(|at| *at > source.time) {
         let newer =
-            format!("the replica of {} is newer; `pontoon volume failover --app {app}` continues on that", utc(at));
+            format!("the replica of {} is newer; `pontoon volume failover --app {app}` switches to it", utc(at));
         let is_chosen = args.snapshot.is_some() || until.is_some();
         anyhow::ensure!(
             is_chosen,
