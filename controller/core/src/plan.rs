@@ -49,7 +49,7 @@ pub(crate) fn settle(mut state: State, now: Timestamp) -> (State, BTreeMap<AppNa
     /// Planning settles sooner.
     const MOST_PASSES: usize = 20;
     // A new leader leaves hosts in the state that they are in.
-    let observed = Observed { expects_no_files: true, ..Observed::default() };
+    let observed = Observed { is_forecast: true, ..Observed::default() };
     let input = PlanInput { now, leader_since: now };
     let mut waiting = BTreeMap::new();
     for _ in 0..MOST_PASSES {

@@ -242,3 +242,32 @@ fn only_apps_that_run_a_tag_and_have_asked_for_it_are_updated() {
         "does not run a tag",
     );
 }
+
+#[test]
+fn a_deploy_of_a_new_image_waits_for_a_snapshot_and_fails_without_it() {
+    for fails in [false, true] {
+        let mut world = world(true);
+        let settings = world.state.live_release(&app()).unwrap().settings.clone();
+        let (volumes, in_place) = (settings.volumes, settings.in_place);
+        let mut build = source(&app(), ReleaseSettings { volumes, in_place, ..Default::default() });
+        build.settings.watch_secs = None;
+        world.apply(build).unwrap();
+        end_build(&mut world, "sha256:new");
+        world.converge();
+        assert_eq!((live_digest(&world), world.state.servos().count()), ("sha256:old", 1));
+
+        let start = pontoon_core::data::volumes::next_task(&world.state, world.now).expect("a snapshot is due");
+        world.apply(start).unwrap();
+        let task = world.state.volume_task(&app()).unwrap().clone();
+        if fails {
+            let step = TaskStep::Fail("the disk is full".into());
+            world.apply(AdvanceVolumeTask { app: app(), attempt: task.attempt, step }).unwrap();
+        } else {
+            finish_task(&mut world, &app(), &task);
+        }
+        world.converge();
+        assert_eq!(live_digest(&world), if fails { "sha256:old" } else { "sha256:new" });
+        let phase = format!("{:?}", world.state.deployments().last().unwrap().phase);
+        assert_eq!(phase.contains("the disk is full"), fails, "{phase}");
+    }
+}

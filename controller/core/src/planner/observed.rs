@@ -10,8 +10,8 @@ use pontoon_model::{BalancerName, DeploymentId, HostName, Incarnation, MemoryByt
 pub struct Observed {
     pub hosts: BTreeMap<HostName, HostHeartbeat>,
     pub balancers: BTreeMap<BalancerName, BalancerStatus>,
-    /// For a forecast, in which nobody asks hosts for the files that servos have written.
-    pub expects_no_files: bool,
+    /// In a forecast, nobody asks hosts for the files that servos have written, and nobody takes a snapshot.
+    pub is_forecast: bool,
     /// How new releases compare with the live ones. `None` where nobody compares them, as in a forecast.
     pub verdicts: Option<BTreeMap<DeploymentId, Verdict>>,
 }

@@ -126,7 +126,7 @@ impl Simulation {
         });
         let acknowledged = BalancerStatus { applied: version, drained: version, busy: Some([].into()), heard_at };
         let balancers = self.state.balancers().map(|balancer| (balancer.name.clone(), acknowledged.clone()));
-        Observed { hosts: hosts.collect(), balancers: balancers.collect(), expects_no_files: true, verdicts: None }
+        Observed { hosts: hosts.collect(), balancers: balancers.collect(), is_forecast: true, verdicts: None }
     }
 
     /// What is refused leaves no entry, so that the rounds end.

@@ -129,7 +129,7 @@ fn from_18_to_17() -> Downgrade {
 #[test]
 fn a_restore_across_an_upgrade_is_known_before_and_after() {
     let mut world = built_in(level::NEWEST, "postgres", ServiceSettings::REVISION);
-    world.observed.expects_no_files = true;
+    world.observed.is_forecast = true;
     begin(&mut world).unwrap();
     first_base(&mut world);
     super::data_rollback::migrate_twice(&mut world);

@@ -70,6 +70,22 @@ fn waits_for_backup(draft: &mut Draft<'_>, app: &App, deployment: &Deployment) -
     true
 }
 
+/// Before a new image gets the app's volumes. Fails the deployment if the snapshot has failed.
+pub(super) fn waits_for_snapshot(draft: &mut Draft<'_>, app: &App, deployment: &Deployment) -> bool {
+    match draft.state.awaited_snapshot(app).filter(|_| !draft.observed.is_forecast) {
+        None => return false,
+        Some(Ok(())) => draft.explain_wait(&app.name, "its volumes get a snapshot before the new image starts".into()),
+        Some(Err(why)) => {
+            let reason = format!(
+                "the new image was not started, since the snapshot before it has failed: {why}. Fix that, or set \
+                 `every` of its snapshots to 0, and deploy again"
+            );
+            fail(draft, deployment, reason, Vec::new());
+        }
+    }
+    true
+}
+
 /// Whether traffic may move to a release whose servos are ready. Only new versions have to pass the postdeploy command, and those that
 /// are to go live.
 pub(super) fn allow_switch(draft: &mut Draft<'_>, app: &App, release: &Release, deployment: &Deployment) -> bool {

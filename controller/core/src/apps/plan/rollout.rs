@@ -67,6 +67,9 @@ pub(crate) fn step(draft: &mut Draft<'_>, holds: fn(&mut Draft<'_>, &AppName) ->
 /// Advances the current deployment of an app.
 fn advance(draft: &mut Draft<'_>, app: &App) {
     let Some(deployment) = app.deployment.and_then(|id| draft.state.deployment(id)).cloned() else { return };
+    if hooks::waits_for_snapshot(draft, app, &deployment) {
+        return;
+    }
     match deployment.phase {
         Phase::Releasing { .. } => hooks::release(draft, app, &deployment),
         Phase::Starting if draft.state.replicated(&app.name).is_some() => {}

@@ -16,7 +16,7 @@ pub(crate) fn holds(draft: &mut Draft<'_>, name: &AppName) -> bool {
     }
     match due(&draft.state, &app, draft.input.now) {
         None => return false,
-        Some(Due::Check(_)) => return !draft.observed.expects_no_files,
+        Some(Due::Check(_)) => return !draft.observed.is_forecast,
         Some(Due::Adoption) => {}
     }
     let Some(why) = obstacle(&draft.state, &app, draft.input.now) else {

@@ -3,6 +3,7 @@
 mod apply;
 pub mod disk_use;
 pub mod dumps;
+mod new_image;
 mod replaced;
 mod service_setup;
 mod snapshots;
@@ -54,7 +55,7 @@ pub fn schedule(state: &State, app: &AppName) -> SnapshotSchedule {
 
 /// The task that the cluster should start by itself. It runs one snapshot and one move at a time: more would share the bandwidth, and
 /// each app would be stopped for longer. The app that has waited longest is next, so one with slow snapshots cannot starve the others.
-/// Failovers and adoptions wait for nothing.
+/// Failovers, adoptions and the snapshots before new images wait for nothing.
 pub fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask> {
     if state.holds_apps() {
         return rescue::next_task(state);
@@ -62,7 +63,7 @@ pub fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask> {
     if let Some(row) = state.volumes().find(|row| fails_over(state, row, now)) {
         return Some(StartVolumeTask::new(row.app.clone(), AUTOMATIC));
     }
-    if let Some(task) = adoption::next_task(state, now) {
+    if let Some(task) = adoption::next_task(state, now).or_else(|| new_image::next_task(state)) {
         return Some(task);
     }
     let running = state
