@@ -12,7 +12,7 @@ use pontoon_model::{
     StoredState, Timestamp, VolumeAction, VolumesRow, list_paths,
 };
 
-use super::{adoption, rescue, volumes};
+use super::{adoption, rescue, volumes, wal_archive};
 use crate::level;
 use crate::state::State;
 
@@ -25,7 +25,8 @@ const STATE_STORED_WITHIN: Duration = Duration::from_secs(35);
 
 const FOLLOW: &str = "`pontoon backup show` follows the copy";
 
-/// The paths of the data that live servos have outside volumes, as their hosts report them.
+/// The paths of the data that live servos have outside volumes, as their hosts report them. An app without
+/// paths has a servo whose host has not reported yet.
 pub type WrittenPaths = BTreeMap<AppName, BTreeSet<String>>;
 
 /// All parts of the cluster; none without a backup target.
@@ -150,7 +151,9 @@ fn outside_volumes(state: &State, app: &App, written: &WrittenPaths) -> Option<R
     let undecided = set_aside.filter(|copy| matches!(copy.fate, Fate::Waiting | Fate::Undecided));
     let paths = BTreeSet::from_iter(undecided.flat_map(|copy| &copy.kept).map(|place| &place.path).chain(in_servos));
     if paths.is_empty() {
-        return None;
+        let why = "its host has not reported yet whether it has any";
+        let is_unknown = written.get(name).is_some_and(BTreeSet::is_empty);
+        return is_unknown.then(|| Verdict::new(Pending, why).about(Kind::Files, Some(name)));
     }
     let why = format!("its files in {} are in no volume, and so in no snapshot", list_paths(paths));
     if state.adoption_of(name).is_some() {
@@ -298,6 +301,11 @@ impl Target<'_> {
         }
         if let Err(refusal) = state.checked_action(app, &VolumeAction::Snapshot) {
             return Verdict::new(Missing, format!("{gap}, and none can be made")).next_step(refusal.message);
+        }
+        let is_scaled_to_zero = |row: &App| row.scale.values().any(|scale| scale.count.total() == 0);
+        if wal_archive::is_between_primaries(state, app) && state.app(app).is_some_and(|row| is_scaled_to_zero(row)) {
+            return Verdict::new(Missing, format!("{gap}, and none is made while it is scaled to 0"))
+                .next_step(format!("start it with `pontoon scale server=1 --app {app}`"));
         }
         let retry = format!("fix that, then run {take_one}");
         if let Some(error) = volumes::failure_with_target(state, app) {

@@ -133,6 +133,9 @@ impl State {
                 if self.has_step_results() {
                     operation.begun[command.step].result = self.result_of(&operation);
                 }
+                if let Some(Step::Import { service, .. }) = operation.current() {
+                    self.note_imported(service);
+                }
                 operation.step += 1;
                 operation.since = self.header.time;
                 match operation.current() {

@@ -206,3 +206,13 @@ fn copies_that_return_from_the_trash_count_as_stored_only_after_a_check() {
     assert!(world.state.backups().unwrap().check.is_due(world.now));
     assert_ne!(database(&world).state, Stored);
 }
+
+#[test]
+fn a_restored_database_is_not_stored_since_a_rescue_would_undo_the_restore() {
+    let mut world = with_backup_in_target();
+    assert_eq!(database(&world).state, Stored);
+    world.tick(SECOND);
+    let newest = copies(&world).snapshots.last().unwrap().number;
+    restore(&mut world, newest);
+    assert_eq!(database(&world).state, Pending);
+}

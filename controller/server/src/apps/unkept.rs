@@ -1,5 +1,8 @@
 //! The database files that servos have written outside their volumes, as their agents have reported them.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use pontoon_api::observability::usage::UnkeptFiles;
 use pontoon_core::State;
 use pontoon_core::data::adoption;
@@ -35,7 +38,14 @@ pub(crate) fn written<'a>(
 }
 
 pub(crate) fn written_paths(state: &State, reports: &[ReportedUsage]) -> WrittenPaths {
-    let mut paths = WrittenPaths::new();
+    let reported = BTreeSet::from_iter(reports.iter().flat_map(|report| report.usage.observed.keys()));
+    let is_awaited = |servo: &&Arc<Servo>| {
+        let is_searched = state.host(&servo.host).is_some_and(|host| adoption::can_be_asked(host));
+        let has_files = servo.status.is_up() && state.is_live(servo) && state.keeps_files_for(servo).is_some();
+        is_searched && has_files && !reported.contains(&servo.id)
+    };
+    let awaited = state.servos().filter(is_awaited).map(|servo| (servo.app.clone(), BTreeSet::new()));
+    let mut paths = WrittenPaths::from_iter(awaited);
     for (servo, place) in written(state, reports) {
         paths.entry(servo.app.clone()).or_default().insert(place.path.clone());
     }

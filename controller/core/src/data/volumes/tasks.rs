@@ -523,16 +523,31 @@ impl State {
 
     /// [`Volume::filled_at`] after a task that replaces the folder of `former`.
     fn filled_at(&self, app: &AppName, action: &VolumeAction, former: Option<&Volume>) -> Option<Timestamp> {
-        // PostgreSQL begins a new history, which gets its own base backup.
-        if self.feature_level() < STORED_STATE || wal_archive::has_base_backups(self, app) {
+        if self.feature_level() < STORED_STATE {
             return None;
         }
-        let newest = self.copies_of(app).and_then(|copies| copies.snapshots.last()).map(|last| last.number);
+        // A rescue would add the WAL of the former history to a base backup.
+        let last = self.copies_of(app).and_then(|copies| copies.snapshots.last()).filter(|last| last.base.is_none());
         match action {
-            VolumeAction::Restore { snapshot, from: None, .. } if newest == Some(*snapshot) => None,
-            VolumeAction::Restore { .. } | VolumeAction::Import { .. } => Some(self.header.time),
+            VolumeAction::Restore { snapshot, from: None, .. } if last.is_some_and(|last| last.number == *snapshot) => {
+                None
+            }
+            VolumeAction::Restore { .. } | VolumeAction::Import { .. } | VolumeAction::Upgrade { .. } => {
+                Some(self.header.time)
+            }
             _ => former?.filled_at,
         }
+    }
+
+    /// After a dump was loaded into a running service. Archived WAL has that within a minute.
+    pub(crate) fn note_imported(&mut self, service: &AppName) {
+        let has_wal = wal_archive::has_base_backups(self, service);
+        let Some(row) = self.volumes_of(service).filter(|_| !has_wal && self.feature_level() >= STORED_STATE) else {
+            return;
+        };
+        let mut row = VolumesRow::clone(row);
+        row.volumes.values_mut().for_each(|volume| volume.filled_at = Some(self.header.time));
+        self.put_volumes(service, Some(row));
     }
 
     /// The links keep their names, so attached apps need no new variables. The old primary stays stopped.
