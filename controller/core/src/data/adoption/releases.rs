@@ -272,22 +272,21 @@ impl State {
 }
 
 /// Servos have links to loose files. A database follows its link, but other files are often saved by a rename.
-fn check_shareable<'a>(
-    app: &AppName,
-    volume: &str,
-    mut loose: impl Iterator<Item = &'a String>,
-) -> Result<(), Rejected> {
+fn check_shareable<'a>(app: &AppName, volume: &str, loose: impl Iterator<Item = &'a String>) -> Result<(), Rejected> {
     let is_database = |path: &String| {
         let ending = path.rsplit_once('.').map(|(_, ending)| ending);
         Written::DATABASE_ENDINGS.split(' ').any(|known| Some(known) == ending)
     };
-    let Some(path) = loose.find(|path| !is_database(path)) else { return Ok(()) };
+    let loose = Vec::from_iter(loose);
+    let Some(&path) = loose.iter().find(|path| !is_database(path)) else { return Ok(()) };
     Err(Rejected::conflict(format!(
         "{app} stays at one servo: it keeps {} among its code, and each servo that saves such a file by renaming \
-         another would get its own version. To share it, run `pontoon maintenance on --app {app}`, and deploy the app \
-         with a folder for it under [volumes] in pontoon.toml. Copy the file there with `pontoon run cp`. Once the \
-         app has its data, run `pontoon volume remove {volume} --app {app}`, and end the maintenance",
-        pontoon_model::list_paths([path])
+         another would get its own version. To share its files, run `pontoon maintenance on --app {app}`, and deploy \
+         the app with a folder under [volumes] in pontoon.toml for all of these: {}. Copy them there with `pontoon run \
+         cp`. Once the app uses all of them there, run `pontoon volume remove {volume} --app {app}`, and end the \
+         maintenance",
+        pontoon_model::list_paths([path]),
+        Vec::from_iter(loose.iter().map(|path| path.as_str())).join(", ")
     )))
 }
 
