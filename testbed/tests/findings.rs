@@ -237,6 +237,25 @@ fn a_file_that_is_saved_by_renaming_is_in_snapshots_and_restores_and_one_offs() 
 }
 
 #[test]
+fn one_offs_and_cron_jobs_get_the_files_of_the_servo() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[("photos/shipped", "shipped")])? else { return Ok(()) };
+    shop.until_found("")?;
+    shop.0.run(&["cron", "set", "tidy", "@daily", "true", "--app", "shop"])?.ok()?;
+    shop.get("/do/upload/first")?;
+    until("the adoption", PATIENCE, || {
+        ensure!(shop.run("volume show")?.contains("app-photos") && shop.get("/photos/2027/first")? == "first");
+        Ok(())
+    })?;
+
+    shop.get("/do/save")?;
+    shop.until_found("no_volume:/app/notes.json")?;
+    let ran = shop.0.run(&["run", "--app", "shop", "cat photos/2027/first >>notes.json"])?;
+    ensure!(ran.code == 0 && ran.stderr.contains("/app/notes.json in a volume"), "{ran:?}");
+    ensure!(shop.get("/notes.json")? == "notesfirst");
+    Ok(())
+}
+
+#[test]
 fn a_promoted_preview_gets_the_files_of_the_live_servo() -> Result<()> {
     let Some(shop) = Shop::deploy(&[("photos/shipped", "shipped")])? else { return Ok(()) };
     shop.until_found("")?;

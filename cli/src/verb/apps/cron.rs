@@ -69,6 +69,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Run { job, app } => {
             let app = app_of(&app)?;
             let servo = session.client.send(call::run_job(&app, &job)).await?;
+            servo.note.iter().for_each(|note| output::note(note));
             let message = format!("{job} runs in servo {}; `pontoon logs --app {app}` shows its output", servo.id);
             Ok(output::print(session.format, &servo, |_| message)?)
         }

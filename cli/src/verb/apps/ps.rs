@@ -109,6 +109,7 @@ mod tests {
             address: Some("127.0.0.1:20001".into()),
             memory: MemoryBytes::mib(256),
             limits_enforced: true,
+            note: None,
             restarts: 0,
             created_at: clock::unix_millis() - 5_000_000,
             exit: None,

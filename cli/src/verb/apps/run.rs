@@ -51,7 +51,7 @@ pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
     };
     let run = RunOneOff { command: shell_command(&args.command), terminal: false, release };
     if args.detach {
-        let servo = client.send(call::run_one_off(&app, &run)).await?;
+        let servo = start(client, &app, &run).await?;
         output::print(session.format, &servo, |servo| servo.id.to_string())?;
         return Ok(0);
     }
@@ -68,7 +68,7 @@ pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
             ended => return ended,
         }
     }
-    let servo = client.send(call::run_one_off(&app, &run)).await?;
+    let servo = start(client, &app, &run).await?;
     let id = servo.id;
     let ended = tokio::select! {
         ended = until_ended(client, &app, servo, session.format) => ended?,
@@ -85,6 +85,12 @@ pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
         output::note(&format!("{} on {}: {}", ended.id, ended.host, exit.reason));
     }
     Ok(u8::try_from(exit.code).unwrap_or(1))
+}
+
+async fn start(client: &Client, app: &AppName, run: &RunOneOff) -> Result<Servo, ClientError> {
+    let servo = client.send(call::run_one_off(app, run)).await?;
+    servo.note.iter().for_each(|note| output::note(note));
+    Ok(servo)
 }
 
 /// Runs a command in a one-off, with other streams than those of this process. Returns its exit code.
@@ -108,8 +114,7 @@ async fn in_session(
     let prints_json = session.format == Format::Json && streams.output.is_none();
     let client = &session.client;
     let run = RunOneOff { terminal: true, ..run.clone() };
-    let started = client
-        .send(call::run_one_off(app, &run))
+    let started = start(client, app, &run)
         .await
         .map_err(|error| if released::lacks_field(&error, "terminal") { ClientError::NoTerminals } else { error })?;
     let servo = started.id;

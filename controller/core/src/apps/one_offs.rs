@@ -67,6 +67,13 @@ impl State {
         command: &str,
     ) -> Result<ServoId, Rejected> {
         self.check_limits(app, 1)?;
+        if self.adoption_of(&app.name).is_some() {
+            return Err(Rejected::conflict(format!(
+                "the command cannot run now: the files that {0} has written are moving into a volume. Try again when \
+                 `pontoon volume show --app {0}` shows that this has ended",
+                app.name
+            )));
+        }
         let runs = release.or(app.live).ok_or_else(|| nothing_live(&app.name))?;
         let size = self.one_off_size(app);
         let release = self.release(&app.name, runs.release).cloned();

@@ -135,7 +135,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
         warnings: [unhealthy, completed, outdated, old_code(state, app, row), unmigrated(state, app, row)]
             .into_iter()
             .flatten()
-            .chain(unchecked(row))
+            .chain(unchecked(state, row))
             .chain(adopted(state, row))
             .chain(other_versions(state, app, row))
             .collect(),
@@ -148,11 +148,13 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
     }
 }
 
-fn unchecked(Deployment { is_unchecked, release, app, .. }: &Deployment) -> Option<String> {
+fn unchecked(state: &State, Deployment { is_unchecked, release, app, .. }: &Deployment) -> Option<String> {
     is_unchecked.then(|| {
+        let reason = state.release(app, *release).map(|row| &row.reason);
+        let flag = if matches!(reason, Some(pontoon_model::ReleaseReason::Env { .. })) { " --with-env" } else { "" };
         format!(
             "{release} got requests before its first page was checked, since it or its host did not answer in time. \
-             Open that page; if it is broken, run `pontoon rollback --app {app}`"
+             Open that page; if it is broken, run `pontoon rollback{flag} --app {app}`"
         )
     })
 }
@@ -160,7 +162,8 @@ fn unchecked(Deployment { is_unchecked, release, app, .. }: &Deployment) -> Opti
 fn unmigrated(state: &State, app: &App, row: &Deployment) -> Option<String> {
     (state.beside(&app.name, row.id).is_some() && state.is_unmigrated(app, row.release)).then(|| {
         "its release command was left out, since it could change the live release's databases. `pontoon promote` runs \
-         it. To run it for a preview, deploy with --migrate, or with --env DATABASE_URL=… of another database"
+         it. To run it for a preview, deploy with --migrate, or with --env DATABASE_URL=… of a database that \
+         the app does not use"
             .to_owned()
     })
 }
@@ -304,6 +307,7 @@ pub(crate) fn servo(state: &State, servo: &Servo) -> api::Servo {
         address: servo.address.map(|address| address.to_string()),
         memory: servo.size.memory,
         limits_enforced: servo.limits_enforced,
+        note: None,
         restarts: servo.restarts,
         created_at: servo.created_at.0,
         exit: match &servo.status {

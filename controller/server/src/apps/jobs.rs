@@ -89,10 +89,11 @@ fn run_of(state: &State, run: &JobRun) -> Run {
 
 /// Runs a job now, whatever its schedule says.
 pub(crate) async fn run(
-    Context(cluster): Context<Cluster>,
+    Context(api): Context<crate::rest::Api>,
     key: Key,
     Path((app, job)): Path<(AppName, String)>,
 ) -> ApiResult<impl IntoResponse> {
+    let cluster = &api.cluster;
     let still_runs = || {
         let why = format!("the last run of {job} is still running; `pontoon logs --app {app}` shows its output");
         ApiError::conflict(why)
@@ -100,12 +101,13 @@ pub(crate) async fn run(
     if cluster.feed.look(|state| state.running(&app, &job).is_some() && !key.is_answered(state)) {
         return Err(still_runs());
     }
+    let note = super::one_off_files::adopt(&api, key, &app).await;
     let run = command::RunJob { app: app.clone(), job: job.clone(), planned: cluster.feed.now() };
     let (reply, index) = cluster.propose(key, run).await?;
     let Reply::Servo(servo) = reply else {
         return Err(still_runs());
     };
     let state = state_at(&cluster.feed, index).await?;
-    let body = convert::servo(&state, find_servo(&state, &app, servo)?);
+    let body = pontoon_api::Servo { note, ..convert::servo(&state, find_servo(&state, &app, servo)?) };
     Ok(Applied { index, body })
 }

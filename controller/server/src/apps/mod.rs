@@ -11,6 +11,7 @@ pub(crate) mod jobs;
 pub(crate) mod labels;
 pub(crate) mod maintenance;
 pub(crate) mod membership;
+mod one_off_files;
 pub(crate) mod problems;
 mod release_changes;
 pub(crate) mod releases;

@@ -8,8 +8,7 @@ use pontoon_api::{Changed, RunOneOff, Servo, WITHOUT_TERMINALS};
 use pontoon_core::{Command, Reply, State, command};
 use pontoon_model::{self as model, AppName, Host, RuntimeKind, ServoId};
 
-use super::convert;
-use crate::rest::Cluster;
+use super::{convert, one_off_files};
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -17,6 +16,7 @@ use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
 use crate::rest::large_response::json_on_worker;
 use crate::rest::paging::Paging;
 use crate::rest::params::{find_app, parse_id};
+use crate::rest::{Api, Cluster};
 
 /// Longest command of a one-off or a terminal session, in bytes.
 pub(super) const MAX_COMMAND: usize = 8 * 1024;
@@ -89,11 +89,12 @@ pub(crate) async fn restart(
 }
 
 pub(crate) async fn run(
-    Context(cluster): Context<Cluster>,
+    Context(api): Context<Api>,
     key: Key,
     Path(app): Path<AppName>,
     Json(body): Json<RunOneOff>,
 ) -> ApiResult<impl IntoResponse> {
+    let cluster = &api.cluster;
     let command = match body.terminal {
         true => {
             check_command(&body.command)?;
@@ -109,6 +110,7 @@ pub(crate) async fn run(
         }
         false => body.command,
     };
+    let note = if body.release.is_none() { one_off_files::adopt(&api, key, &app).await } else { None };
     let run: Command = match body.release {
         Some(release) => command::RunInRelease { app: app.clone(), release, command }.into(),
         None => command::RunOneOff { app: app.clone(), command }.into(),
@@ -118,7 +120,7 @@ pub(crate) async fn run(
         return Err(ApiError::invalid("this Idempotency-Key was used for another request"));
     };
     let state = state_at(&cluster.feed, index).await?;
-    let body = convert::servo(&state, find_servo(&state, &app, servo)?);
+    let body = Servo { note, ..convert::servo(&state, find_servo(&state, &app, servo)?) };
     Ok(Applied { index, body })
 }
 

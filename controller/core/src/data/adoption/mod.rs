@@ -93,6 +93,14 @@ pub(super) fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask
     Some(StartVolumeTask::new(state.data_owner(&app.name).clone(), automatic(app)))
 }
 
+/// The adoption that lets a one-off use the data that the app's servo has written, if that can start now.
+pub fn before_one_off(state: &State, app: &App, now: Timestamp) -> Option<StartVolumeTask> {
+    let owner = state.data_owner(&app.name);
+    let is_idle = app.deployment.is_none() && state.volume_task(owner).is_none_or(|task| task.scheduled);
+    (is_idle && is_automatic(state, app) && obstacle(state, app, now).is_none())
+        .then(|| StartVolumeTask::new(owner.clone(), automatic(app)))
+}
+
 /// Why the app's data cannot be adopted now, although that is due.
 pub fn failure(state: &State, app: &App, now: Timestamp) -> Option<String> {
     (due(state, app, now)? == Due::Adoption).then(|| obstacle(state, app, now))?

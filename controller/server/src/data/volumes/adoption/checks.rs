@@ -86,6 +86,7 @@ async fn follow_reports(copier: &Copier) {
             continue;
         }
         let (reports, state) = (copier.usage.of_all(copier.own, &copier.peers).await, copier.feed.snapshot());
+        adopt_for_jobs(copier, &state, &reports).await;
         let mut news = BTreeMap::<_, BTreeSet<HostName>>::new();
         for (host, copy) in unknown_copies(&state, &reports) {
             if adoption::is_orphan(&state, host, copy, copier.feed.now()) {
@@ -99,6 +100,19 @@ async fn follow_reports(copier: &Copier) {
         let idle = state.apps().filter(|app| state.adoption_of(&app.name).is_none());
         join_all(idle.filter_map(|app| Some(note(copier.clone(), App::clone(app), news.remove(&app.id)?, false))))
             .await;
+    }
+}
+
+/// Cron jobs have only the app's volumes. This happens once for an app, so that new files do not keep restarting it.
+async fn adopt_for_jobs(copier: &Copier, state: &State, reports: &[ReportedUsage]) {
+    let writers = BTreeSet::from_iter(crate::apps::unkept::written(state, reports).map(|(servo, _)| &servo.app));
+    let is_first = |app: &App| state.live_release(&app.name).is_some_and(|live| live.settings.adopted.is_empty());
+    let apps = writers.into_iter().filter_map(|name| state.app(name));
+    for app in Vec::from_iter(apps.filter(|app| is_first(app) && !state.jobs_of(app).is_empty())) {
+        let Some(start) = adoption::before_one_off(state, app, copier.feed.now()) else { continue };
+        if let Err(error) = copier.commit(start).await {
+            tracing::debug!(%error, app = %app.name, "could not start an adoption for cron jobs");
+        }
     }
 }
 
