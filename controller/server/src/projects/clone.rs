@@ -10,7 +10,7 @@ use pontoon_api::projects::{CloneProject, ClonedProject};
 use pontoon_core::State;
 use pontoon_core::command::{CreateProject, ProjectCopy};
 use pontoon_core::operations::steps::{self, Clones};
-use pontoon_model::{AppName, CollectMap, ProjectName, Secret};
+use pontoon_model::{AppName, CollectMap, Link, ProjectName, Secret};
 
 use super::variables::{sealed, variables};
 use crate::apps::env::place;
@@ -26,6 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
 /// Parts of the schemes of their URLs.
 const DATABASE_SCHEMES: [&str; 8] =
     ["postgres", "mysql", "mariadb", "mongodb", "redis", "valkey", "sqlserver", "libsql"];
+const HOST_KEYS: [&str; 2] = ["host", "server"];
 
 pub(crate) async fn clone(
     Context(cluster): Context<Cluster>,
@@ -136,11 +137,18 @@ fn drop_outside_databases(owner: &dyn Display, values: &mut BTreeMap<String, Str
     (!names.is_empty()).then(|| format!("not copied from {owner}: {}, since {why}", names.join(", ")))
 }
 
-/// The names of links and compose services have no dot.
+/// Whether it is a URL, or a string such as `host=… password=…`. The names of compose services have no dot.
 fn is_outside_database(value: &str) -> bool {
-    let Some((scheme, rest)) = value.split_once("://") else { return false };
-    let host = rest.rsplit('@').next().and_then(|address| address.split(['/', '?']).next()).unwrap_or_default();
-    DATABASE_SCHEMES.iter().any(|known| scheme.contains(known)) && host.contains('.') && !host.starts_with("127.")
+    let host = match value.split_once("://") {
+        Some((scheme, rest)) if DATABASE_SCHEMES.iter().any(|known| scheme.contains(known)) => {
+            rest.rsplit('@').next().and_then(|address| address.split(['/', '?', ':']).next())
+        }
+        _ => {
+            let mut pairs = value.split([' ', ';']).filter_map(|pair| pair.split_once('='));
+            pairs.find(|(key, _)| HOST_KEYS.contains(&key.to_lowercase().as_str())).map(|(_, host)| host)
+        }
+    };
+    host.is_some_and(|host| host.contains('.') && !host.starts_with("127.") && !host.ends_with(Link::SUFFIX))
 }
 
 #[cfg(test)]
@@ -152,6 +160,10 @@ mod tests {
         let outside = ["postgresql://a:b@db.example.com/shop", "jdbc:mysql://10.0.0.5:3306", "mongodb+srv://a.example"];
         let others = ["postgres://a.b:c.d@db:5432/a.b", "redis://127.0.0.1", "https://api.example.com", "mysql"];
         assert!(outside.into_iter().all(is_outside_database));
+        assert!(
+            ["user=a host=db.example.com", "Server=db.example.com;Password=a"].into_iter().all(is_outside_database)
+        );
+        assert!(!is_outside_database("postgres://a:b@db.internal:5432/app"));
         assert!(!others.into_iter().any(is_outside_database));
     }
 }
