@@ -102,3 +102,46 @@ fn more_server_errors_roll_it_back_and_those_that_the_app_always_had_do_not() ->
         Ok(())
     })
 }
+
+#[test]
+fn a_new_leader_stops_one_that_has_replaced_the_live_servo() -> Result<()> {
+    if !python_or_skip("worse releases") || !root_or_skip("volumes") {
+        return Ok(());
+    }
+    let (mut cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    let source = source(folder.path())?;
+    std::fs::write(source.join("pontoon.toml"), "name = 'shop'\n[volumes]\ndata = { path = '/data' }")?;
+    cluster.run(&["deploy", &source.to_string_lossy()])?.ok()?;
+    std::fs::remove_file(source.join("index.html"))?;
+    std::fs::write(source.join("server.py"), format!("import time\ntime.sleep(6)\n{SERVER}"))?;
+    let leader = cluster.leader()?;
+    let mut deploy = cluster.command(&["deploy", &source.to_string_lossy()])?;
+    let deploying = std::thread::spawn(move || deploy.output());
+    pontoon_testbed::until("the live servo to stop", pontoon_testbed::cluster::PATIENCE, || {
+        let servos = cluster.json(&["ps", "--app", "shop"])?;
+        ensure!(servos.as_array().is_some_and(|all| all.iter().all(|servo| servo["release"] == 2)), "{servos}");
+        Ok(())
+    })?;
+    cluster.controllers[leader].kill()?;
+    let deployed = deploying.join().map_err(|_| anyhow::anyhow!("the deploy has panicked"))??;
+    has_all(&String::from_utf8_lossy(&deployed.stderr), &["v2 may be worse than v1", "answers 404"])?;
+    cluster.until_serves("shop.localhost", "welcome")
+}
+
+#[test]
+fn a_preview_is_refused_if_it_would_migrate_the_live_database_under_another_spelling() -> Result<()> {
+    if !python_or_skip("previews") {
+        return Ok(());
+    }
+    let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    let source = source(folder.path())?;
+    std::fs::write(source.join("Procfile"), "web: python3 server.py\nrelease: true\n")?;
+    let deploy = |more: &[&str]| cluster.run(&[&["deploy", &*source.to_string_lossy()], more].concat());
+    deploy(&[])?.ok()?;
+    cluster.run(&["env", "set", "DATABASE_URL=postgres://a:b@db.test:5432/shop", "--app", "shop"])?.ok()?;
+    let preview = |url: &str| deploy(&["--preview", "--env", &format!("DATABASE_URL={url}")]);
+    has_all(&preview("postgresql://a:b@db.test/shop?sslmode=disable")?.failed(1)?, &["live release's database"])?;
+    has_all(&preview("postgres://a:b@db.test:5432/shop")?.stderr, &["release command was left out"])?;
+    ensure!(!preview("postgres://a:b@db.test:5432/staging")?.stderr.contains("left out"));
+    Ok(())
+}

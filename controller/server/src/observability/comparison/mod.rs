@@ -49,6 +49,7 @@ impl LeaderTask for Comparer {
         let mut feed = self.api.cluster.feed.clone();
         let mut running = BTreeMap::<DeploymentId, AbortOnDropHandle<Infallible>>::new();
         self.memory.change_verdicts(BTreeMap::clear);
+        let inherited = BTreeSet::from_iter(comparison::due(&feed.snapshot()).map(|row| row.id));
         loop {
             let state = feed.snapshot();
             let due = BTreeMap::from_iter(comparison::due(&state).map(|row| (row.id, row)));
@@ -56,7 +57,8 @@ impl LeaderTask for Comparer {
                 self.memory.change_verdicts(|all| all.retain(|id, _| due.contains_key(id)));
             }
             for (id, row) in due {
-                let compare = || pontoon_kit::spawn(self.clone().compare(Deployment::clone(row)));
+                let compare =
+                    || pontoon_kit::spawn(self.clone().compare(Deployment::clone(row), inherited.contains(&id)));
                 running.entry(id).or_insert_with(|| AbortOnDropHandle::new(compare()));
             }
             while feed.changed().await.plan_version() == state.plan_version() {
@@ -72,8 +74,8 @@ impl Comparer {
         Self { api, memory }
     }
 
-    /// Runs until the deployment needs no verdict any more.
-    async fn compare(self, deployment: Deployment) -> Infallible {
+    /// Runs until the deployment needs no verdict any more. It `is_inherited` from an earlier leader.
+    async fn compare(self, deployment: Deployment, is_inherited: bool) -> Infallible {
         let (id, has_doubts) = (deployment.id, AtomicBool::new(false));
         let pass = |verdict| {
             self.memory.change_verdicts(|all| {
@@ -90,7 +92,7 @@ impl Comparer {
             }
         };
         let looking = async {
-            match self.compare_servos(&deployment, &has_doubts).await {
+            match self.compare_servos(&deployment, is_inherited, &has_doubts).await {
                 worse @ Verdict::Worse { .. } => self.object(&deployment, worse),
                 other => pass(other),
             }
@@ -109,7 +111,7 @@ impl Comparer {
         self.memory.change_verdicts(|all| drop(all.insert(deployment.id, verdict)));
     }
 
-    async fn compare_servos(&self, deployment: &Deployment, has_doubts: &AtomicBool) -> Verdict {
+    async fn compare_servos(&self, deployment: &Deployment, is_inherited: bool, has_doubts: &AtomicBool) -> Verdict {
         // A new leader finds no servo of the former release to compare it with.
         if deployment.phase.switched().is_some() {
             return Verdict::Passed;
@@ -118,8 +120,19 @@ impl Comparer {
         let live = feed.look(|state| state.app(&deployment.app)?.live);
         // At once, since a deployment in place stops it.
         let before = async { self.inspect(&feed.look(|state| up(state, &deployment.app, live?.deployment))?).await };
-        let first = async { self.inspect(&self.until_up(deployment).await).await };
+        let first = async {
+            loop {
+                match self.inspect(&self.until_up(deployment).await).await {
+                    // Its host may not have connected to this leader yet.
+                    None if is_inherited => sleep(BETWEEN_LOOKS).await,
+                    seen => return seen,
+                }
+            }
+        };
         let ((before, mut seen), mut confirmed_at) = (tokio::join!(before, first), None);
+        // What the earlier leader has seen is lost, and the live servo may have been stopped since.
+        let is_assumed = is_inherited && live.is_some() && before.is_none();
+        let before = before.or_else(|| is_assumed.then(|| Inspection { has_answered: true, ..Inspection::default() }));
         let mut was_worse = false;
         loop {
             let state = feed.snapshot();
@@ -143,7 +156,13 @@ impl Comparer {
             let is_confirmed = Instant::now() >= *confirmed_at.get_or_insert_with(|| Instant::now() + CONFIRMED_AFTER);
             if let Some(cause) = cause.filter(|_| is_confirmed) {
                 let all = BTreeSet::from_iter(found.iter().map(|one| one.evidence.as_str()));
-                let than = live.map_or_else(|| "is not safe".into(), |live| format!("is worse than {}", live.release));
+                let than = match live.map(|live| live.release) {
+                    None => "is not safe".into(),
+                    Some(live) if is_assumed => {
+                        format!("may be worse than {live}, which was not visited since the leader has changed")
+                    }
+                    Some(live) => format!("is worse than {live}"),
+                };
                 let evidence =
                     format!("{} {than}: {}. {}", deployment.release, Vec::from_iter(all).join("; "), cause.fix);
                 return Verdict::Worse { evidence, last_lines: new.last_lines, finding: Some(cause.id.clone()) };
