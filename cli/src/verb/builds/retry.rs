@@ -12,9 +12,18 @@ use crate::progress::Progress;
 use crate::session::{Session, app_of};
 use crate::{output, wait};
 
+const ROLLBACK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+
 pub(super) async fn run(session: &Session, args: &DeployArgs) -> anyhow::Result<()> {
     let (client, app) = (&session.client, app_of(&args.app)?);
-    client.send(call::show_app(&app).linearizable()).await?;
+    let deadline = tokio::time::Instant::now() + ROLLBACK_TIMEOUT;
+    // The failed deploy may still be rolling back.
+    while let Some(deployment) = client.send(call::show_app(&app).linearizable()).await?.deployment {
+        if tokio::time::Instant::now() > deadline {
+            bail!("the deployment {deployment} of {app} is still running; try again when it has ended");
+        }
+        tokio::time::sleep(wait::POLL).await;
+    }
     let builds = client.send(call::list_builds(&AppQuery::of(&app))).await?;
     let Some(failed) = builds.iter().find(|build| build.can_retry) else {
         bail!(

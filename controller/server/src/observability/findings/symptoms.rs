@@ -142,6 +142,9 @@ fn page(case: &Case<'_>, path: &str, status: u16) -> Finding {
         400 => "Add the app's host name to those that it allows; it gets that name as $PONTOON_DOMAIN. Only requests \
                 for its own domains reach it, so Django's settings can end with `ALLOWED_HOSTS = ['*']`"
             .to_owned(),
+        ..500 if case.state.live_release(&case.app.name).is_some_and(|live| live.health.path.is_some()) => {
+            format!("Check with {} that the right program is built and started", case.command("settings list"))
+        }
         ..500 => format!(
             "Check with {} that the right program is built and started. If the app has no page there, name one that \
              it has: {}",
