@@ -2,9 +2,9 @@
 # Sourced by serve-static and serve-php. Sets two regular expressions: PRIVATE matches the paths of keys, dumps and
 # database files, and DOWNLOADS those that $SERVE_DOWNLOADS lists. They have no backslashes, which servers unquote.
 
-endings='aof|bak|db3?|duckdb|dump|env|key|p12|pfx|rdb|sql|sqlite3?'
-names='id_(dsa|ecdsa|ed25519|rsa)|(credentials|secrets)[.]json|[^/]*(key|priv)[^/]*[.]pem'
-export PRIVATE="(?i)([.]($endings)(-journal|-shm|-wal)?|/($names))([.](bz2|gz|xz|zip|zst))?\$"
+endings='aof|bak|db3?|duckdb|dump|env|key|p12|pem|pfx|rdb|sql|sqlite3?'
+names='id_(dsa|ecdsa|ed25519|rsa)|(credentials|secrets)[.]json|service[-_]?account[^/]*[.]json|Staticfile[.]auth'
+export PRIVATE="(?i)([.]($endings)(-journal|-shm|-wal)?|/($names))([.](bz2|gz|old|tar|tgz|xz|zip|zst))*~?\$"
 
 export DOWNLOADS='(?!)'
 set -f
