@@ -77,8 +77,9 @@ impl Builder {
         let (reply, index) = if wanted.preview.is_some() || variables::generates(&detected.manifest) {
             let build = |state: &State| {
                 let mut detected = detected.clone();
-                detected.settings.preview =
-                    wanted.preview.as_ref().map(|own| preview_plan(cluster, state, app, own)).transpose()?;
+                let has_release_command = detected.processes.contains_key(&model::ProcessName::release());
+                let plan = |own| preview_plan(cluster, state, app, own, has_release_command);
+                detected.settings.preview = wanted.preview.as_ref().map(plan).transpose()?;
                 detected.settings.generated_env = variables::generate(cluster, state, app, &detected.manifest)?;
                 Ok(oldest_form(build_command(app, source, detected, beside)))
             };
@@ -224,16 +225,31 @@ fn fit_to_cluster(state: &State, detected: &mut Detected) -> ApiResult<()> {
 }
 
 /// Encrypts the variables of a preview.
-fn preview_plan(cluster: &Cluster, state: &State, app: &AppName, own: &PreviewSettings) -> ApiResult<PreviewPlan> {
+fn preview_plan(
+    cluster: &Cluster,
+    state: &State,
+    app: &AppName,
+    own: &PreviewSettings,
+    has_release_command: bool,
+) -> ApiResult<PreviewPlan> {
     let seal = |(name, value): (&String, &String)| {
         check_env_value(name, value)?;
         Ok((name.clone(), cluster.sealing.seal(state.trust(), &place(app, name), value)?))
     };
+    let usual = |name: &String| cluster.sealing.open_one(&place(app, name), state.app(app)?.env.get(name)?).ok();
     // A preview that is given the app's own DATABASE_URL has no database of its own.
-    let differs = |(name, value): &(&String, &String)| {
-        let usual = state.app(app).and_then(|row| row.env.get(*name));
-        usual.is_none_or(|usual| cluster.sealing.open_one(&place(app, name), usual).ok().as_ref() != Some(value))
+    let differs = |(name, value): &(&String, &String)| usual(name).as_ref() != Some(value);
+    let is_respelled = |(name, value): &(&String, &String)| {
+        let is_url = *name == "DATABASE_URL" || *name == "DIRECT_URL";
+        is_url && usual(name).is_some_and(|usual| database_of(&usual) == database_of(value))
     };
+    let would_migrate = has_release_command && !own.migrate && state.feature_level() >= level::SAFE_DEFAULTS;
+    if let Some((name, _)) = own.env.iter().filter(differs).find(is_respelled).filter(|_| would_migrate) {
+        return Err(ApiError::conflict(format!(
+            "{name} names the live release's database, which the preview's release command would migrate. Give it \
+             another database, leave the variable out, or add --migrate"
+        )));
+    }
     let env: BTreeMap<_, _> = own.env.iter().filter(differs).map(seal).collect::<ApiResult<_>>()?;
     Ok(PreviewPlan {
         own_variables: env.keys().cloned().collect(),
@@ -374,6 +390,13 @@ fn wanted_scale(state: &State, app: &AppName, detected: &Detected) -> ApiResult<
         }
     }
     Ok(wanted.into_iter().map(|scale| set_scale(app, scale)).collect())
+}
+
+/// The host and the name of the database in a URL, without its scheme, login, port and options.
+fn database_of(url: &str) -> (String, &str) {
+    let address = url.rsplit_once('@').or_else(|| url.split_once("://")).map_or(url, |(_, address)| address);
+    let (server, path) = address.split_once('/').unwrap_or((address, ""));
+    (server.split(':').next().unwrap_or(server).to_lowercase(), path.split('?').next().unwrap_or(path))
 }
 
 /// For a `[scale]` that is not the live app's.
