@@ -477,7 +477,11 @@ fn an_app_stays_at_one_servo_while_it_has_a_loose_file_that_is_no_database() {
         assert_eq!((scene.servos().len(), scene.mounts().as_str()), (servos, Written::LOOSE_FILES), "{path}");
         let (process, anywhere) = (ProcessName::web(), Some(3));
         let again = SetScale { app: shop(), process, anywhere, in_site: None, memory: None, cpu: None };
-        assert_eq!(scene.world.apply(again).is_ok(), servos == 2, "{path}");
+        assert_eq!(scene.world.apply(again.clone()).is_ok(), servos == 2, "{path}");
+        // The last step of the refusal's advice.
+        scene.run(DismissFinding { app: shop(), id: format!("{}{path}", adoption::FINDING), is_dismissed: true });
+        scene.run(again);
+        assert_eq!((scene.servos().len(), scene.mounts().as_str()), (3, Written::LOOSE_FILES), "{path}");
     }
 }
 

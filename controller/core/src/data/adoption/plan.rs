@@ -24,8 +24,8 @@ pub(crate) fn holds(draft: &mut Draft<'_>, name: &AppName) -> bool {
         return true;
     };
     let reason = format!(
-        "the files that {name} has written outside its volumes cannot be kept: {why}. `pontoon finding list --app \
-         {name}` shows them; dismiss those that do not matter"
+        "the files that {name} has written outside its volumes cannot be kept: {why}. Try again when that is fixed. \
+         `pontoon finding list --app {name}` shows the files; dismiss only those that do not matter"
     );
     if let Some(deployment) = app.deployment.and_then(|id| draft.state.deployment(id)).cloned() {
         rollout::fail(draft, &deployment, reason, Vec::new());

@@ -1,6 +1,7 @@
 //! Adopted volumes belong to the app's present: the live release has them, and passes them to the next one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 
 use pontoon_model::{
@@ -114,16 +115,17 @@ impl State {
     /// Refuses further servos while the app has a loose file that they cannot share.
     pub(crate) fn check_may_grow(&self, app: &AppName) -> Result<(), Rejected> {
         let Some(settings) = self.live_release(app).map(|live| &live.settings) else { return Ok(()) };
+        let row = self.app_or_reject(app)?;
         let Some((volume, _)) = settings.volumes.iter().find(|(_, one)| one.path == Written::LOOSE_FILES) else {
             return Ok(());
         };
-        check_shareable(app, volume, settings.adopted.get(volume).into_iter().flatten())
+        check_shareable(&row, settings.adopted.get(volume).into_iter().flatten())
     }
 
     /// The same for the files that its only servo has written, which a second one would make it adopt.
     pub fn check_may_share<'a>(&self, app: &App, written: impl Iterator<Item = &'a Written>) -> Result<(), Rejected> {
         let loose = written.filter(|place| place.is_loose && super::is_automatic(self, app));
-        check_shareable(&app.name, LOOSE_FILES, loose.map(|place| &place.path))
+        check_shareable(app, loose.map(|place| &place.path))
     }
 
     /// Takes back the scale that an adoption was due for, if its files turn out to rule that out.
@@ -148,7 +150,7 @@ impl State {
         for place in places {
             let settings = &mut live.settings;
             let is_around = |volume: &VolumeSettings| place.is_below(&volume.path);
-            let is_inside = |volume: &VolumeSettings| std::path::Path::new(&volume.path).starts_with(&place.path);
+            let is_inside = |volume: &VolumeSettings| Path::new(&volume.path).starts_with(&place.path);
             for (name, volume) in declared.iter().filter(|(_, volume)| is_around(volume) || is_inside(volume)) {
                 if !settings.volumes.contains_key(name) && !settings.has_mount_at(&volume.path) {
                     add(settings, name, volume.clone());
@@ -272,21 +274,23 @@ impl State {
 }
 
 /// Servos have links to loose files. A database follows its link, but other files are often saved by a rename.
-fn check_shareable<'a>(app: &AppName, volume: &str, loose: impl Iterator<Item = &'a String>) -> Result<(), Rejected> {
+fn check_shareable<'a>(app: &App, loose: impl Iterator<Item = &'a String>) -> Result<(), Rejected> {
     let is_database = |path: &String| {
         let ending = path.rsplit_once('.').map(|(_, ending)| ending);
         Written::DATABASE_ENDINGS.split(' ').any(|known| Some(known) == ending)
     };
-    let loose = Vec::from_iter(loose);
-    let Some(&path) = loose.iter().find(|path| !is_database(path)) else { return Ok(()) };
+    let is_dismissed = |path: &String| super::disposable(app).any(|folder| Path::new(path).starts_with(folder));
+    let paths = Vec::from_iter(loose.filter(|path| !is_database(path) && !is_dismissed(path)).map(String::as_str));
+    if paths.is_empty() {
+        return Ok(());
+    }
+    let (name, paths) = (&app.name, paths.join(", "));
     Err(Rejected::conflict(format!(
-        "{app} stays at one servo: it keeps {} among its code, and each servo that saves such a file by renaming \
-         another would get its own version. To share its files, run `pontoon maintenance on --app {app}`, and deploy \
-         the app with a folder under [volumes] in pontoon.toml for all of these: {}. Copy them there with `pontoon run \
-         cp`. Once the app uses all of them there, run `pontoon volume remove {volume} --app {app}`, and end the \
-         maintenance",
-        pontoon_model::list_paths([path]),
-        Vec::from_iter(loose.iter().map(|path| path.as_str())).join(", ")
+        "{name} stays at one servo: it keeps {paths} among its code, and each servo that saves such a file by renaming \
+         another would get its own version. To share it, run `pontoon maintenance on --app {name}`, and deploy the app \
+         with a folder for it under [volumes] in pontoon.toml. Copy it there with `pontoon run cp`. Once the app uses \
+         the copy, run `pontoon finding dismiss {FINDING}PATH --app {name}` with the old path, and end the \
+         maintenance. Database files can stay where they are"
     )))
 }
 
