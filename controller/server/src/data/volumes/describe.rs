@@ -54,7 +54,10 @@ pub(crate) fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData 
     let has_loss = |number| copies.snapshot(number).is_some_and(|snapshot| snapshot.loss.is_some());
     let restorable =
         copies.restorable().filter(|range| !has_loss(range.snapshot) || range.until.0 >= range.from.0 + 1000).collect();
-    let Copies { snapshots, leftovers, task, mut ended, archive, .. } = copies;
+    let Copies { snapshots, mut leftovers, task, mut ended, archive, .. } = copies;
+    // Their number would offer a restore that is refused.
+    let out_of_reach = leftovers.iter_mut().filter(|one| restorable::obstacle(state, &one.location.place).is_some());
+    out_of_reach.for_each(|one| one.saved_as = None);
     // Released clients could not read the whole answer.
     let is_known = |action: &VolumeAction| !matches!(action, VolumeAction::Upgrade { .. } | VolumeAction::Adopt(_));
     ended.retain(|task| is_known(&task.action));
