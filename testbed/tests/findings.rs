@@ -365,6 +365,8 @@ fn a_second_servo_is_refused_at_once_if_a_file_that_rules_it_out_is_known() -> R
     shop.until_found("no_volume:/app/notes.json")?;
     let refusal = shop.0.run(&["scale", "2", "--no-wait", "--app", "shop"])?.failed(1)?;
     ensure!(refusal.contains("shop stays at one servo"), "{refusal}");
+    let autoscaled = shop.run("autoscale set --min 2 --max 3 --requests 20");
+    ensure!(autoscaled.is_err_and(|refusal| refusal.to_string().contains("shop stays at one servo")));
     Ok(())
 }
 

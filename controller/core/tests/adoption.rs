@@ -486,6 +486,21 @@ fn an_app_stays_at_one_servo_while_it_has_a_loose_file_that_is_no_database() {
 }
 
 #[test]
+fn several_servos_do_not_go_back_to_code_that_uses_a_loose_file() {
+    let mut scene = Scene::new();
+    scene.write(&["/app/store.json"]);
+    scene.deploy(volume("data", "/data"));
+    let id = format!("{}/app/store.json", adoption::FINDING);
+    scene.run(DismissFinding { app: shop(), id, is_dismissed: true });
+    scene.scale(2);
+    let rollback = Rollback { app: shop(), to: Some(ReleaseNumber(1)) };
+    let refusal = scene.world.apply(rollback.clone()).unwrap_err().message;
+    assert!(refusal.contains("may use /app/store.json again"), "{refusal}");
+    scene.scale(1);
+    scene.run(rollback);
+}
+
+#[test]
 fn no_new_volume_hides_a_part_of_one_that_has_files() {
     let mut scene = Scene::with(volume("data", "/data"));
     scene.write(&["/app/var"]);

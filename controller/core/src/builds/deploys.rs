@@ -331,6 +331,7 @@ impl State {
             release.settings.overrides = of.overrides().cloned();
         }
         if self.header.feature_level >= RULES && matches!(release.reason, ReleaseReason::Rollback { .. }) {
+            self.check_rollback_shares(&app, &of)?;
             self.fit_to_present(&app, &mut release)?;
         }
         Ok(self.make_release(app, release))

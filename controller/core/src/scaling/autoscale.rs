@@ -16,6 +16,9 @@ impl State {
         let SetAutoscale { app: name, rules } = command;
         self.app_or_reject(name)?;
         check_rules(rules)?;
+        if rules.values().any(|rules| rules.min > 1) {
+            self.check_may_grow(name)?;
+        }
         self.put_autoscale_rules(name, rules.clone());
         Ok(Reply::Done)
     }

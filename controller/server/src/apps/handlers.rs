@@ -91,14 +91,19 @@ pub(crate) async fn scale(
     if body.count.is_none() && body.sites.is_none() && body.memory.is_none() && body.cpu.is_none() {
         return Err(ApiError::invalid("nothing to change: give count, sites, memory or cpu"));
     }
-    let state = api.cluster.feed.snapshot();
     let total = body.count.into_iter().chain(body.sites.iter().flat_map(|sites| sites.values().copied()));
-    let may_adopt = total.map(u64::from).sum::<u64>() > 1 && state.adopts_automatically(&app);
-    // The core finds this out only in the adoption, and then has to take the scale back.
-    if let Some(row) = state.app(&app).filter(|_| may_adopt && !key.is_answered(&state)) {
-        let reports = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
-        let own = super::unkept::written(&state, &reports).filter(|(servo, _)| servo.app == app);
-        state.check_may_share(row, own.map(|(_, place)| place))?;
+    if total.map(u64::from).sum::<u64>() > 1 {
+        check_may_share(&api, key, &app).await?;
     }
     api.cluster.change(key, set_scale(&app, body)).await
+}
+
+/// Before an app gets a second servo. The core finds this out only in the adoption, and has to take the scale back.
+pub(crate) async fn check_may_share(api: &Api, key: Key, app: &AppName) -> ApiResult<()> {
+    let state = api.cluster.feed.snapshot();
+    let may_adopt = state.adopts_automatically(app) && !key.is_answered(&state);
+    let Some(row) = state.app(app).filter(|_| may_adopt) else { return Ok(()) };
+    let reports = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
+    let own = super::unkept::written(&state, &reports).filter(|(servo, _)| servo.app == *app);
+    Ok(state.check_may_share(row, own.map(|(_, place)| place))?)
 }

@@ -128,6 +128,26 @@ impl State {
         check_shareable(app, loose.map(|place| &place.path))
     }
 
+    /// An app gets further servos once a loose file has moved to a volume. Code from before that uses the old path.
+    pub(crate) fn check_rollback_shares(&self, app: &App, to: &Release) -> Result<(), Rejected> {
+        let (name, has_several) = (&app.name, app.scale.values().any(|scale| scale.count.total() > 1));
+        let Some(live) = self.live_release(name).filter(|_| has_several).map(|live| &live.settings) else {
+            return Ok(());
+        };
+        let is_newer =
+            |volume: &String| !live.adopted.contains_key(volume) && !to.settings.volumes.contains_key(volume);
+        let is_loose = |volume: &String| live.volumes.get(volume).is_some_and(|one| one.path == Written::LOOSE_FILES);
+        let loose = live.adopted.iter().filter(|(volume, _)| is_loose(volume));
+        let moved = loose.flat_map(|(_, paths)| paths).find(|path| !is_database(path));
+        let Some(path) = moved.filter(|_| live.volumes.keys().any(is_newer)) else { return Ok(()) };
+        Err(Rejected::conflict(format!(
+            "{} lacks a volume of the live release, so it may use {path} again, which several servos cannot \
+             share. First run `pontoon scale 1 --app {name}` and `pontoon finding restore {FINDING}{path} --app \
+             {name}`. That file lacks what was written to its copy in the volume",
+            to.number
+        )))
+    }
+
     /// Takes back the scale that an adoption was due for, if its files turn out to rule that out.
     pub(super) fn keep_single(&mut self, name: &AppName) {
         let is_growing = |app: &&Arc<App>| super::is_automatic(self, app) && self.check_may_grow(name).is_err();
@@ -275,10 +295,6 @@ impl State {
 
 /// Servos have links to loose files. A database follows its link, but other files are often saved by a rename.
 fn check_shareable<'a>(app: &App, loose: impl Iterator<Item = &'a String>) -> Result<(), Rejected> {
-    let is_database = |path: &String| {
-        let ending = path.rsplit_once('.').map(|(_, ending)| ending);
-        Written::DATABASE_ENDINGS.split(' ').any(|known| Some(known) == ending)
-    };
     let is_dismissed = |path: &String| super::disposable(app).any(|folder| Path::new(path).starts_with(folder));
     let paths = Vec::from_iter(loose.filter(|path| !is_database(path) && !is_dismissed(path)).map(String::as_str));
     if paths.is_empty() {
@@ -292,6 +308,11 @@ fn check_shareable<'a>(app: &App, loose: impl Iterator<Item = &'a String>) -> Re
          the copy, run `pontoon finding dismiss {FINDING}PATH --app {name}` with the old path, and end the \
          maintenance. Database files can stay where they are"
     )))
+}
+
+fn is_database(path: &str) -> bool {
+    let ending = path.rsplit_once('.').map(|(_, ending)| ending);
+    Written::DATABASE_ENDINGS.split(' ').any(|known| Some(known) == ending)
 }
 
 fn add(settings: &mut ReleaseSettings, name: &str, volume: VolumeSettings) {

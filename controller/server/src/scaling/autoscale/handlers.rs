@@ -93,13 +93,17 @@ async fn forecast(
 }
 
 pub(crate) async fn set(
-    Context(cluster): Context<Cluster>,
+    Context(api): Context<Api>,
     key: Key,
     Path(app): Path<AppName>,
     Json(rules): Json<BTreeMap<ProcessName, AutoscaleRules>>,
 ) -> ApiResult<Applied<Changed>> {
+    let cluster = &api.cluster;
     let processes = cluster.feed.look(|state| state.live_release(&app).map(|release| release.processes.clone()));
     check(&rules, &processes.unwrap_or_default()).map_err(ApiError::invalid)?;
+    if rules.values().any(|rules| rules.min > 1) {
+        crate::apps::handlers::check_may_share(&api, key, &app).await?;
+    }
     cluster.change(key, command::SetAutoscale { app, rules }).await
 }
 
