@@ -205,8 +205,12 @@ fn a_webhook_deploys_the_newest_commit_of_its_branch() -> Result<()> {
     ensure!(answer.starts_with("deploy"), "{answer}");
     cluster.until_serves("procfile-hello.localhost", "release v1")?;
     // The next one waits for the first to end, and has nothing to do.
-    let answer = send(&event("main"))?;
-    ensure!(answer == "deployed main to procfile-hello\n", "{answer}");
+    // A webhook waits only some seconds for its result, so a busy machine may need another delivery.
+    pontoon_testbed::until("the first deploy to end", pontoon_testbed::cluster::PATIENCE, || {
+        let answer = send(&event("main"))?;
+        ensure!(answer == "deployed main to procfile-hello\n", "{answer}");
+        Ok(())
+    })?;
     ensure!(cluster.get(0, "procfile-hello.localhost", "/")?.1.contains("release v1"), "it was deployed twice");
 
     let archive = format!("{url}/main.tar.gz");
