@@ -151,10 +151,13 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
 fn unchecked(state: &State, Deployment { is_unchecked, release, app, .. }: &Deployment) -> Option<String> {
     is_unchecked.then(|| {
         let reason = state.release(app, *release).map(|row| &row.reason);
-        let flag = if matches!(reason, Some(pontoon_model::ReleaseReason::Env { .. })) { " --with-env" } else { "" };
+        let undo = match reason {
+            Some(pontoon_model::ReleaseReason::Env { .. }) => format!("`pontoon rollback --with-env --app {app}`"),
+            _ => format!("`pontoon rollback --app {app}`"),
+        };
         format!(
             "{release} got requests before its first page was checked, since it or its host did not answer in time. \
-             Open that page; if it is broken, run `pontoon rollback{flag} --app {app}`"
+             Open that page; if it is broken, run {undo}"
         )
     })
 }
