@@ -194,7 +194,7 @@ async fn remove(session: &Session, app: &AppName, name: &str, yes: &YesArg) -> a
     let changed = session.client.send(call::remove_volume(app, name)).await?;
     adopt::until_running(session, app).await?;
     if !volume.adopted.is_empty() {
-        output::note(&format!("{app} {effect}. For 48 hours, `pontoon trash restore` undoes that"));
+        output::note(&format!("{app} {effect}. For 48 hours, `pontoon trash restore {app}` undoes that"));
     }
     let done = format!(
         "removed the volume {name}; its files stay on {} until `pontoon volume prune --app {app}`",
