@@ -72,7 +72,7 @@ pub(super) async fn await_copies(session: &Session, timeout: Duration) -> anyhow
     let progress = (session.format == Format::Table).then(Progress::start);
     let mut awaited = BTreeSet::from_iter(copied_parts(&row).map(RescuePart::title));
     let total = awaited.len();
-    let left = loop {
+    let mut left = loop {
         let mut left = Vec::from_iter(copied_parts(&row).filter(|part| awaited.contains(&part.title())).cloned());
         for done in left.extract_if(.., |part| matches!(part.state, Readiness::Stored | Readiness::Excluded)) {
             awaited.remove(&done.title());
@@ -88,6 +88,9 @@ pub(super) async fn await_copies(session: &Session, timeout: Duration) -> anyhow
         sleep(CHECK_EVERY).await;
         row = read().await?;
     };
+    // What is new need not be waited for, unless it will never be copied.
+    let is_new_gap = |part: &&RescuePart| part.state == Readiness::Missing && !awaited.contains(&part.title());
+    left.extend(copied_parts(&row).filter(is_new_gap).cloned());
     let is_shown = progress.is_some();
     drop(progress);
     row.findings.iter().for_each(|finding| output::note(&format!("warning: {finding}")));
