@@ -64,6 +64,8 @@ async fn maintenance_answers_in_place_of_the_app_with_its_own_page() {
     let answer = ask(fixture.address(), &get("a.example")).await;
     assert_eq!((answer.text(), answer.header("content-type")), (page, Some("text/html; charset=utf-8")));
     assert_eq!(servo.seen.connections(), 0);
+    let route = fixture.balancer.table().route("a.example").unwrap();
+    assert_eq!(route.statistics().counts().statuses[4], 0, "they are no server errors");
     fixture.treat(3, Traffic::default(), Vec::new());
     assert_eq!(ask(fixture.address(), &get("a.example")).await.text(), "fine");
 }

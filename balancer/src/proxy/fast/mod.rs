@@ -362,7 +362,7 @@ impl<S: Stream> Connection<'_, S> {
                 self.relay(&context, delivered, &traits, cookie, &mut completion).await
             }
             Err(Stop::Page(page)) => {
-                completion.answered(&context, &route, started, page.status().as_u16(), None);
+                completion.refused(&context, &route, started, &page);
                 self.page(page, &context, &traits, &mut completion).await
             }
             Err(Stop::ClientGone | Stop::NeedsPeer) => Flow::Close,

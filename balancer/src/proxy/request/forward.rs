@@ -124,7 +124,7 @@ pub(crate) async fn answer(
             response
         }
         Err(page) => {
-            completion.answered(&context, &route, started, page.status().as_u16(), None);
+            completion.refused(&context, &route, started, &page);
             page.into_response(Some(&settings.traffic)).map(|text| ResponseBody::page(text, completion))
         }
     };

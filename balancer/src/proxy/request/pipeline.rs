@@ -151,6 +151,14 @@ impl Completion {
         }
     }
 
+    /// The same for a page of the balancer. That of maintenance mode is not counted, since it is no failure of the app.
+    pub(crate) fn refused(&mut self, context: &RequestContext<'_>, route: &Arc<Route>, started: Instant, page: &Page) {
+        match (page, page.status().as_u16()) {
+            (Page::Maintenance { .. }, status) => self.log.iter_mut().for_each(|log| log.answered(status, None)),
+            (_, status) => self.answered(context, route, started, status, None),
+        }
+    }
+
     /// Counts bytes of the response's body that were sent.
     pub(crate) fn sent(&mut self, bytes: usize) {
         if let Some(log) = &mut self.log {

@@ -29,7 +29,7 @@ pub(crate) fn all(
     waiting: Option<&[String]>,
 ) -> impl Iterator<Item = Problem> {
     let name = &app.name;
-    // The maintenance page has status 503.
+    // The responses from before maintenance mode need no attention now.
     let counts = responses.filter(|_| !state.edge().traffic_of(name).0.maintenance);
     let found = [
         servos_missing(state, app, serving),
