@@ -56,7 +56,9 @@ async fn check(client: &Client, files: &ClusterFiles) -> Result<Result<Cluster, 
         return Ok(Err("the controllers to elect a leader".into()));
     }
     let hosts = client.send(call::list_hosts()).await?;
-    let up = |name: &String| hosts.iter().any(|host| host.name.as_str() == name && host.state == HostState::Up);
+    // A drained or full host has started too, and only the running cluster lets the user change that.
+    let answers = |host: &Host| !matches!(host.state, HostState::Suspect | HostState::Lost);
+    let up = |name: &String| hosts.iter().any(|host| host.name.as_str() == name && answers(host));
     if let Some(missing) = files.agents.iter().map(|file| &file.name).find(|name| !up(name)) {
         return Ok(Err(missing.clone()));
     }
