@@ -5,13 +5,19 @@ use pontoon_model::operations::{Cause, StepResult};
 use super::*;
 
 /// A compose project. Each service has a name, a process type, the services that it needs, and a volume.
-/// Those whose name begins with `cache` restart with what they need.
+/// Those whose name begins with `cache` restart with what they need. `front` has no volume.
 fn project(services: &[(&str, &str, &[&str])]) -> World {
     let mut world = cluster(&["a/east", "b/west"]);
+    deploy(&mut world, services, None, "sha256:old");
+    world
+}
+
+fn deploy(world: &mut World, services: &[(&str, &str, &[&str])], snapshots: Option<SnapshotSchedule>, digest: &str) {
     let plan = |(service, process, needs): &(&str, &str, &[&str])| {
         let volume = if *service == "wiki" { "data" } else { service };
         let volumes = [(volume.to_owned(), VolumeSettings { path: "/data".into(), ..Default::default() })].into();
         let mut build = source(&name(service), ReleaseSettings { volumes, ..Default::default() });
+        build.settings.volumes.retain(|name, _| name != "front");
         build.settings.container.uses_image_volumes = true;
         build.processes = [(name(process), Process { command: "serve".into() })].into();
         let change = ServiceChange {
@@ -27,7 +33,8 @@ fn project(services: &[(&str, &str, &[&str])]) -> World {
         (service.to_string(), ServicePlan { app, aliases, domains, action, restarts_with })
     };
     let (project, services) = (name("wiki"), services.iter().map(plan).collect());
-    let (variables, local_variables, copies, template) = Default::default();
+    let (variables, local_variables, template) = Default::default();
+    let copies = CopySettings { replica: None, snapshots };
     let deploy = DeployProject {
         near: [].into(),
         project,
@@ -39,9 +46,22 @@ fn project(services: &[(&str, &str, &[&str])]) -> World {
         template,
     };
     world.apply(deploy).unwrap();
-    (0..3).for_each(|_| end_build(&mut world, "sha256:old"));
+    (0..3).for_each(|_| end_build(world, digest));
     world.converge();
-    world
+}
+
+#[test]
+fn a_service_without_volumes_waits_for_no_snapshot_once_the_file_turns_them_off() {
+    let services: [(&str, &str, &[&str]); 2] = [("front", "web", &[]), ("store", "server", &[])];
+    let off = SnapshotSchedule { every_secs: 0, ..Default::default() };
+    for (snapshots, expected) in [(None, "sha256:old"), (Some(off), "sha256:new")] {
+        let mut world = project(&services);
+        world.tick(Duration::from_secs(60));
+        world.converge();
+        deploy(&mut world, &services, snapshots, "sha256:new");
+        let tag = world.state.live_release(&name("front")).unwrap().settings.image_tag.clone().unwrap();
+        assert_eq!(tag.digest.as_deref(), Some(expected));
+    }
 }
 
 fn start_by_hand(world: &mut World) -> OperationId {

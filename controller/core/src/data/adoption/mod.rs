@@ -86,7 +86,7 @@ pub fn due_checks(state: &State, now: Timestamp) -> impl Iterator<Item = (&App, 
 /// The adoption that the cluster should start by itself.
 pub(super) fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask> {
     let can_start = |app: &&App| {
-        let is_idle = state.volume_task(state.data_owner(&app.name)).is_none_or(|task| task.scheduled);
+        let is_idle = state.is_idle(state.data_owner(&app.name));
         is_idle && due(state, app, now) == Some(Due::Adoption) && obstacle(state, app, now).is_none()
     };
     let app = candidates(state).into_iter().find(can_start)?;
@@ -96,7 +96,7 @@ pub(super) fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask
 /// The adoption that lets a one-off use the data that the app's servo has written, if that can start now.
 pub fn before_one_off(state: &State, app: &App, now: Timestamp) -> Option<StartVolumeTask> {
     let owner = state.data_owner(&app.name);
-    let is_idle = app.deployment.is_none() && state.volume_task(owner).is_none_or(|task| task.scheduled);
+    let is_idle = app.deployment.is_none() && state.is_idle(owner);
     (is_idle && is_automatic(state, app) && obstacle(state, app, now).is_none())
         .then(|| StartVolumeTask::new(owner.clone(), automatic(app)))
 }

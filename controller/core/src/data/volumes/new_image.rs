@@ -10,7 +10,7 @@ const SNAPSHOT: VolumeAction = VolumeAction::Snapshot;
 
 pub(super) fn next_task(state: &State) -> Option<StartVolumeTask> {
     let can_start = |app: &AppName| {
-        let is_idle = state.volume_task(state.data_owner(app)).is_none_or(|task| task.scheduled);
+        let is_idle = state.is_idle(state.data_owner(app));
         is_idle && state.app(app).is_some_and(|app| state.awaited_snapshot(app) == Some(Ok(())))
     };
     let app = state.unsettled.apps.iter().find(|app| can_start(app))?;
@@ -36,8 +36,13 @@ fn lacks_snapshot(state: &State, deployment: &Deployment, owner: &AppName) -> Op
         && new.settings.image_tag.is_some()
         && new.settings.image_tag != live.settings.image_tag;
     let has_begun = !matches!(deployment.phase, Phase::Starting | Phase::Releasing { servo: None });
-    let is_wanted = new.settings.snapshots.is_none_or(|schedule| schedule.every_secs > 0);
-    if state.feature_level() < SAFE_DEFAULTS || !is_new_image || has_begun || !is_wanted {
+    if state.feature_level() < SAFE_DEFAULTS || !is_new_image || has_begun {
+        return Some(false);
+    }
+    // Of a compose file, only the services with volumes have the schedule.
+    let of_file = || state.project_of(&deployment.app)?.deploy.as_ref()?.copies.snapshots;
+    let schedule = new.settings.snapshots.or_else(of_file);
+    if schedule.is_some_and(|schedule| schedule.every_secs == 0) {
         return Some(false);
     }
     let last = state.copies_of(owner).and_then(|copies| copies.snapshots.last());

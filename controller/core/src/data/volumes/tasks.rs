@@ -56,6 +56,11 @@ impl State {
         }
     }
 
+    /// Whether another task can start. A scheduled snapshot gives way to it.
+    pub(crate) fn is_idle(&self, owner: &AppName) -> bool {
+        self.check_no_task(owner).is_ok()
+    }
+
     /// A scheduled snapshot does not count.
     fn check_no_task(&self, app: &AppName) -> Result<(), Rejected> {
         self.volume_task(app).filter(|task| !task.scheduled).map_or(Ok(()), |task| Err(busy(app, task)))
