@@ -267,6 +267,16 @@ pub struct OtherArchitecture {
 }
 
 impl ReleaseSettings {
+    /// The name of the volume with the data files that lie among the app's code.
+    pub fn loose_volume(&self) -> Option<&String> {
+        self.volumes.iter().find(|(_, volume)| volume.path == crate::Written::LOOSE_FILES).map(|(name, _)| name)
+    }
+
+    /// The paths of those files.
+    pub fn loose_paths(&self) -> impl Iterator<Item = &String> {
+        self.loose_volume().and_then(|volume| self.adopted.get(volume)).into_iter().flatten()
+    }
+
     /// Whether anything is mounted at exactly this path. A mount above it does not count: Docker puts a `VOLUME` on top of that.
     pub fn has_mount_at(&self, path: &str) -> bool {
         let container = &self.container;

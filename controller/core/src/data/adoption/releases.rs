@@ -115,11 +115,7 @@ impl State {
     /// Refuses further servos while the app has a loose file that they cannot share.
     pub(crate) fn check_may_grow(&self, app: &AppName) -> Result<(), Rejected> {
         let Some(settings) = self.live_release(app).map(|live| &live.settings) else { return Ok(()) };
-        let row = self.app_or_reject(app)?;
-        let Some((volume, _)) = settings.volumes.iter().find(|(_, one)| one.path == Written::LOOSE_FILES) else {
-            return Ok(());
-        };
-        check_shareable(&row, settings.adopted.get(volume).into_iter().flatten())
+        check_shareable(&self.app_or_reject(app)?, settings.loose_paths())
     }
 
     /// The same for the files that its only servo has written, which a second one would make it adopt.
@@ -136,9 +132,7 @@ impl State {
         };
         let is_newer =
             |volume: &String| !live.adopted.contains_key(volume) && !to.settings.volumes.contains_key(volume);
-        let is_loose = |volume: &String| live.volumes.get(volume).is_some_and(|one| one.path == Written::LOOSE_FILES);
-        let loose = live.adopted.iter().filter(|(volume, _)| is_loose(volume));
-        let moved = loose.flat_map(|(_, paths)| paths).find(|path| !is_database(path));
+        let moved = live.loose_paths().find(|path| !is_database(path));
         let Some(path) = moved.filter(|_| live.volumes.keys().any(is_newer)) else { return Ok(()) };
         Err(Rejected::conflict(format!(
             "{} lacks a volume of the live release, so it may use {path} again, which several servos cannot \

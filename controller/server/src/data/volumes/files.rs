@@ -75,7 +75,7 @@ async fn receive(
 ) -> ApiResult<Applied<Changed>> {
     let (cluster, tunnels) = (&api.cluster, &api.tunnels);
     let state = cluster.feed.snapshot();
-    if state.releases_with_volumes(app).any(|release| has_loose_files(release, &volume)) {
+    if state.releases_with_volumes(app).any(|release| release.settings.loose_volume() == Some(&volume)) {
         check_may_restore(api, &state, app).await?;
     }
     let (_, generation) =
@@ -96,10 +96,6 @@ async fn receive(
     }
     let action = VolumeAction::Import { volume, generation };
     task::start(cluster, caller, Key::none(), app.clone(), action).await
-}
-
-fn has_loose_files(release: &pontoon_model::Release, volume: &str) -> bool {
-    release.settings.volumes.get(volume).is_some_and(|mount| mount.path == pontoon_model::Written::LOOSE_FILES)
 }
 
 pub(crate) async fn list(
