@@ -142,8 +142,9 @@ impl Comparer {
                 severe.retain(|symptom| !matches!(symptom, Symptom::PageFails { status: 400..500, .. }));
             }
             // The live servo sleeps, or was stopped before it could answer.
-            if !before.as_ref().is_some_and(|live| live.has_answered) && has_same_files(&state, deployment, live) {
-                severe.clear();
+            let has_no_baseline = !before.as_ref().is_some_and(|live| live.has_answered);
+            if has_no_baseline && !severe.is_empty() && has_same_files(&state, deployment, live) {
+                return Verdict::Unchecked;
             }
             let found = findings::describe(&state, app, &severe);
             // The cause comes last.
@@ -159,7 +160,7 @@ impl Comparer {
                 let than = match live.map(|live| live.release) {
                     None => "is not safe".into(),
                     Some(live) if is_assumed => {
-                        format!("may be worse than {live}, which was not visited since the leader has changed")
+                        format!("may be worse than {live}, which could not be compared after a change of leader")
                     }
                     Some(live) => format!("is worse than {live}"),
                 };
