@@ -151,7 +151,7 @@ fn outside_volumes(state: &State, app: &App, written: &WrittenPaths) -> Option<R
     let undecided = set_aside.filter(|copy| matches!(copy.fate, Fate::Waiting | Fate::Undecided));
     let paths = BTreeSet::from_iter(undecided.flat_map(|copy| &copy.kept).map(|place| &place.path).chain(in_servos));
     if paths.is_empty() {
-        let why = "its host has not reported yet whether it has any";
+        let why = "its host has not reported yet whether it has files outside volumes";
         let is_unknown = written.get(name).is_some_and(BTreeSet::is_empty);
         return is_unknown.then(|| Verdict::new(Pending, why).about(Kind::Files, Some(name)));
     }

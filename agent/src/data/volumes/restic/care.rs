@@ -48,7 +48,7 @@ pub(super) fn prepare(remote: &Arc<Remote>, password: &str, job: &Backup, cache:
         return if job.parent.is_none() {
             create(closed, remote, password)
         } else {
-            Err(io::Error::other("it is gone"))
+            Err(io::Error::other("it was missing"))
         };
     }
     let open = closed.open(&Credentials::password(password)).map_err(brief)?;

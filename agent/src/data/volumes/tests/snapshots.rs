@@ -189,7 +189,7 @@ async fn a_damaged_repository_fails_a_restore_and_is_found_by_a_later_snapshot()
         (format!("printf xxxx | dd of={largest} bs=1 seek=5000 conv=notrunc"), MONTH, "is damaged"),
         (format!("rm {largest}"), 0, "is missing"),
         ("rm index/*".into(), 0, ""),
-        ("rm -r ./*".into(), 0, "it is gone"),
+        ("rm -r ./*".into(), 0, "it was missing"),
     ] {
         let mut scene = Scene::new("head -c 100000 /dev/urandom >one");
         scene.back_up().await.unwrap().unwrap();

@@ -128,7 +128,7 @@ impl TargetWatcher {
             // Without a request that is no problem, since each snapshot checks its own repository.
             if row.check.asked > row.check.files_at && !unchecked.is_empty() {
                 let apps = unchecked.join(", ");
-                return Err(TargetError::Local(format!("the snapshots of these apps were not read: {apps}")));
+                return Err(TargetError::Local(format!("could not check the snapshots of {apps}")));
             }
         }
         Ok(())

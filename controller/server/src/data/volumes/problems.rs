@@ -105,8 +105,10 @@ fn snapshot_damaged(state: &State, app: &AppName) -> Option<Problem> {
     let mut incremental = recent.filter(|snapshot| snapshot.added.is_some());
     let (newest, why) =
         incremental.find(|one| one.unverified.is_some()).and_then(|one| Some((one, one.unverified.as_ref()?)))?;
-    let message =
-        format!("its snapshots up to {} may not restore, as their repository is damaged: {why}", newest.number);
+    let message = format!(
+        "its snapshots up to {} may not restore, as a check found their repository damaged: {why}",
+        newest.number
+    );
     let problem = Problem::of_app(Warning, Kind::SnapshotDamaged, app, message);
     Some(
         problem.next_step(format!("check the disk of {}; new snapshots go to a new repository", newest.location.place)),
