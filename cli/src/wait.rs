@@ -284,7 +284,19 @@ pub(crate) async fn warn_of_unkept_files(client: &Client, app: &AppName, progres
 /// The same before a change that replaces the servos of these apps.
 pub(crate) async fn warn_before_restart(client: &Client, apps: &[AppName]) {
     let usage = client.send(call::show_usage()).await.unwrap_or_default();
-    for text in apps.iter().filter_map(|app| UnkeptFiles::warning(&usage.unkept_files, app)) {
+    warn_of(&usage.unkept_files, apps);
+}
+
+/// The same for the servos of a host.
+pub(crate) async fn warn_before_drain(client: &Client, host: &pontoon_model::HostName) {
+    let mut usage = client.send(call::show_usage()).await.unwrap_or_default();
+    usage.unkept_files.retain(|files| usage.servos.iter().any(|one| one.servo == files.servo && one.host == *host));
+    let apps = std::collections::BTreeSet::from_iter(usage.unkept_files.iter().map(|files| &files.app));
+    warn_of(&usage.unkept_files, apps);
+}
+
+fn warn_of<'a>(files: &[UnkeptFiles], apps: impl IntoIterator<Item = &'a AppName>) {
+    for text in apps.into_iter().filter_map(|app| UnkeptFiles::warning(files, app)) {
         output::note(&format!("warning: {text}"));
     }
 }

@@ -140,6 +140,8 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Move { to, app } => {
             let app = app_of(&app)?;
+            let apps = session.client.send(call::show_data(&app)).await?.apps;
+            crate::wait::warn_before_restart(&session.client, &apps).await;
             let data = task::run(session, &app, VolumeAction::Move { to }).await?;
             output::print(format, &data, |data| format!("the volumes of {app} are now on {}", task::host(data)))?;
         }

@@ -120,6 +120,7 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs, purpose: Purpose)
         )
         .await?;
     }
+    wait::warn_before_drain(client, name).await;
     client.send(call::drain_host(name)).await?;
     let (progress, until) = (Progress::start(), Instant::now() + args.timeout);
     let empty = async {

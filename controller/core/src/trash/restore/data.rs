@@ -34,6 +34,14 @@ impl State {
             }
             if let Deleted::Volume(DeletedVolume { volume, .. }) = &deletion.what {
                 rows.releases.values().try_for_each(|release| self.adopt_again(release, volume))?;
+                let adopters = rows.releases.values().filter(|release| release.settings.adopted.contains_key(volume));
+                notes.extend(adopters.map(|release| {
+                    format!(
+                        "{0} gets the files of {volume} back. Versions that it has written since are set aside; \
+                         `pontoon volume show --app {0}` lists them",
+                        release.app
+                    )
+                }));
             }
         }
         of_removal.iter().try_for_each(|removed| self.restore_volumes(removed, notes))
