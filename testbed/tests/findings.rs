@@ -248,10 +248,26 @@ fn one_offs_and_cron_jobs_get_the_files_of_the_servo() -> Result<()> {
     })?;
 
     shop.get("/do/save")?;
-    shop.until_found("no_volume:/app/notes.json")?;
     let ran = shop.0.run(&["run", "--app", "shop", "cat photos/2027/first >>notes.json"])?;
     ensure!(ran.code == 0 && ran.stderr.contains("/app/notes.json in a volume"), "{ran:?}");
     ensure!(shop.get("/notes.json")? == "notesfirst");
+    Ok(())
+}
+
+#[test]
+fn the_databases_and_uploads_of_a_command_are_set_aside_and_its_other_files_are_not() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[])? else { return Ok(()) };
+    let run = |line| shop.0.run(&["run", "--app", "shop", line]);
+    let edited = run("echo '# edited' >>server.py && echo 1 >report.csv")?;
+    ensure!(edited.code == 0 && !edited.stderr.contains("warning"), "{edited:?}");
+
+    let seeded = run("mkdir uploads && printf seed >uploads/first && echo 1 >report.csv")?;
+    ensure!(seeded.code == 0 && seeded.stderr.contains("written /app/uploads outside"), "{seeded:?}");
+    shop.follow(&seeded.stderr)?;
+    ensure!(shop.get("/uploads/first")? == "seed");
+    let again = run("printf more >uploads/second")?;
+    ensure!(again.code == 0 && !again.stderr.contains("warning"), "{again:?}");
+    ensure!(shop.get("/uploads/second")? == "more");
     Ok(())
 }
 
@@ -358,11 +374,10 @@ fn a_project_file_fails_if_the_files_of_an_app_rule_out_its_second_servo() -> Re
 }
 
 #[test]
-fn a_second_servo_is_refused_at_once_if_a_file_that_rules_it_out_is_known() -> Result<()> {
+fn a_second_servo_is_refused_at_once_if_a_new_file_rules_it_out() -> Result<()> {
     let Some(shop) = Shop::deploy(&[])? else { return Ok(()) };
     shop.until_found("")?;
     shop.get("/do/save")?;
-    shop.until_found("no_volume:/app/notes.json")?;
     let refusal = shop.0.run(&["scale", "2", "--no-wait", "--app", "shop"])?.failed(1)?;
     ensure!(refusal.contains("shop stays at one servo"), "{refusal}");
     let autoscaled = shop.run("autoscale set --min 2 --max 3 --requests 20");

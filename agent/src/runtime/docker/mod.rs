@@ -180,8 +180,7 @@ impl Runtime for DockerRuntime {
             let all = self.list_servos().await?;
             for ended in all.iter().filter(|found| matches!(found.state, FoundState::Ended { .. })) {
                 // Any other one may be started again.
-                let is_one_off = self.containers.has_no_copy(ended.servo);
-                if is_one_off {
+                if self.containers.is_short_lived(ended.servo) {
                     self.write_back_finally(ended.servo).await;
                 }
             }
@@ -221,9 +220,11 @@ impl Runtime for DockerRuntime {
 
     fn start(&self, launch: Launch) -> BoxFuture<'_, Result<Found, RuntimeError>> {
         Box::pin(async move {
-            let with_links = launch.spec.volumes.contains_key(Written::LOOSE_FILES).then(|| launch.spec.clone());
+            let spec = &launch.spec;
+            let keeps_files = spec.one_off && spec.keeps_files_for.is_some();
+            let searched = (keeps_files || spec.volumes.contains_key(Written::LOOSE_FILES)).then(|| spec.clone());
             let found = self.start_servo(launch).await?;
-            if let Some(spec) = with_links {
+            if let Some(spec) = searched {
                 // Containerd's store names its layer only while it runs, and a one-off may end at once.
                 let _ = self.insides_of(&spec).await;
             }

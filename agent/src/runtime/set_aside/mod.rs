@@ -116,6 +116,9 @@ impl Shelf {
 
     /// Completes the copy of a stopped container. After an error the container must stay, since only it has the data.
     pub(super) fn finish(&self, copy: &mut Copy, writable: &Writable) -> io::Result<()> {
+        if copy.is_finished {
+            return Ok(());
+        }
         let mut record =
             SetAside { at: pontoon_model::Timestamp(pontoon_kit::clock::unix_millis()), ..copy.record.clone() };
         let finished = writable.search(None, Extent::AllPlaces).and_then(|places| {

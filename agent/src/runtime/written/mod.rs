@@ -78,6 +78,11 @@ impl Writable {
         Self { memo: Some(file), ..self }
     }
 
+    /// A command also edits code and installs packages. So only the files count whose names say that they are data.
+    pub(super) fn of_one_off(self) -> Self {
+        Self { started_at: Timestamp(u64::MAX).into(), ..self }
+    }
+
     pub(super) fn save(&self) {
         let Some((file, folder)) = self.memo.as_ref().and_then(|file| Some((file, file.parent()?))) else { return };
         let memo = Memo { layers: self.layers.clone(), started_at: self.started_at.get().copied() };

@@ -1,6 +1,7 @@
 //! `pontoon run`: runs a one-off command in a new servo.
 
 use std::io;
+use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
@@ -8,6 +9,7 @@ use pontoon_api::query::OutputQuery;
 use pontoon_api::states::ServoState;
 use pontoon_api::{LogLine, RunOneOff, Servo, call};
 use pontoon_model::{AppName, ServoId};
+use tokio::time::timeout;
 
 use super::terminal::{self, Entry, Streams};
 use crate::args::{AppArg, Format};
@@ -19,6 +21,9 @@ use crate::release_ref::ReleaseRef;
 use crate::session::{Session, app_of};
 use crate::shell::shell_command;
 use crate::{output, wait};
+
+/// For the servo of a session to exit, and for its host to search it.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub struct RunArgs {
@@ -80,6 +85,7 @@ pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
     if session.format == Format::Json {
         output::print(Format::Json, &ended, |_| String::new())?;
     }
+    ended.note.iter().for_each(|note| output::note(note));
     let exit = ended.exit.ok_or_else(|| anyhow!("{} stopped without an exit code", ended.id))?;
     if exit.code != 0 {
         output::note(&format!("{} on {}: {}", ended.id, ended.host, exit.reason));
@@ -112,7 +118,7 @@ async fn in_session(
     streams: Streams,
 ) -> anyhow::Result<u8> {
     let prints_json = session.format == Format::Json && streams.output.is_none();
-    let client = &session.client;
+    let (client, is_users_command) = (&session.client, streams.input.is_none() && streams.output.is_none());
     let run = RunOneOff { terminal: true, ..run.clone() };
     let started = start(client, app, &run)
         .await
@@ -148,7 +154,21 @@ async fn in_session(
         let ended = until_ended(client, app, client.send(call::show_servo(app, servo)).await?, session.format).await?;
         output::print(Format::Json, &ended, |_| String::new())?;
     }
+    if is_users_command && let Ok(Some(note)) = timeout(EXIT_TIMEOUT, last_note(client, app, servo)).await {
+        output::note(&note);
+    }
     Ok(code)
+}
+
+/// What the cluster says of a one-off once its servo has exited, which is a moment after its session.
+async fn last_note(client: &Client, app: &AppName, id: ServoId) -> Option<String> {
+    loop {
+        let servo = client.send(call::show_servo(app, id)).await.ok()?;
+        if servo.exit.is_some() {
+            return servo.note;
+        }
+        tokio::time::sleep(wait::POLL).await;
+    }
 }
 
 /// Whether the cluster, or the host that was chosen, has no terminal sessions.

@@ -37,14 +37,25 @@ impl State {
         Ok(Reply::Done)
     }
 
-    /// See [`pontoon_model::ServoSpec::keeps_files_for`]. What a preview has written must not reach the live app.
+    /// See [`pontoon_model::ServoSpec::keeps_files_for`].
     pub fn keeps_files_for(&self, servo: &Servo) -> Option<AppId> {
+        self.owner_of_files(servo).filter(|_| servo.one_off.is_none())
+    }
+
+    /// The same for a person's command, whose data waits for a decision. A job would leave a copy with each run.
+    pub fn sets_aside_for(&self, servo: &Servo) -> Option<AppId> {
+        let is_command = servo.one_off.is_some() && servo.process == pontoon_model::ProcessName::run();
+        self.owner_of_files(servo).filter(|_| is_command && self.feature_level() >= ADOPTION)
+    }
+
+    /// What a preview has written must not reach the live app.
+    fn owner_of_files(&self, servo: &Servo) -> Option<AppId> {
         let (app, settings) = (self.app(&servo.app)?, &self.release(&servo.app, servo.release)?.settings);
         let is_preview = match self.feature_level() >= ADOPTION {
             true => self.deployment(servo.deployment).is_some_and(|row| row.is_preview),
             false => settings.preview.is_some() && !app.been_live.contains(&servo.release),
         };
-        let has_users_files = servo.one_off.is_none() && settings.service.is_none() && !is_preview;
+        let has_users_files = settings.service.is_none() && !is_preview;
         (has_users_files && self.feature_level() >= FINDINGS).then_some(app.id)
     }
 }

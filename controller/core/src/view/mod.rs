@@ -189,7 +189,7 @@ fn servo_spec<E>(
             .filter(|_| state.feature_level() >= level::MAINTENANCE)
             .map(|row| row.base_image_of()),
         image_tag: release.settings.image_tag.as_ref().map(|tag| tag.name.clone()),
-        keeps_files_for: state.keeps_files_for(servo),
+        keeps_files_for: state.keeps_files_for(servo).or_else(|| state.sets_aside_for(servo)),
         files_are_adopted: state.feature_level() >= level::ADOPTION,
         disposable: Vec::new(),
     };

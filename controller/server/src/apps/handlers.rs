@@ -103,7 +103,6 @@ pub(crate) async fn check_may_share(api: &Api, key: Key, app: &AppName) -> ApiRe
     let state = api.cluster.feed.snapshot();
     let may_adopt = state.adopts_automatically(app) && !key.is_answered(&state);
     let Some(row) = state.app(app).filter(|_| may_adopt) else { return Ok(()) };
-    let reports = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
-    let own = super::unkept::written(&state, &reports).filter(|(servo, _)| servo.app == *app);
-    Ok(state.check_may_share(row, own.map(|(_, place)| place))?)
+    let written = super::host_files::of_live_servos(&api.tunnels, &state, row).await.unwrap_or_default();
+    Ok(state.check_may_share(row, written.iter())?)
 }

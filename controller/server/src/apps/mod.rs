@@ -5,6 +5,7 @@ pub(crate) mod canary;
 pub(crate) mod convert;
 pub(crate) mod env;
 pub(crate) mod handlers;
+pub(crate) mod host_files;
 pub(crate) mod job_problems;
 mod job_starter;
 pub(crate) mod jobs;

@@ -59,17 +59,22 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn show(
+    Context(api): Context<Api>,
     caller: Caller,
     Path((app, servo)): Path<(AppName, String)>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<Servo>> {
     let id = parse_id(&servo)?;
     // The result of a command is kept longer than its servo.
-    let ended = state.ended_one_off(&app, id).filter(|_| state.servo(id).is_none());
-    Ok(Json(match ended {
-        Some(ended) => visible_to(&caller, &state, ended),
-        None => visible_to(&caller, &state, find_servo(&state, &app, id)?),
-    }))
+    if let Some(ended) = state.ended_one_off(&app, id).filter(|_| state.servo(id).is_none()) {
+        return Ok(Json(visible_to(&caller, &state, ended)));
+    }
+    let servo = find_servo(&state, &app, id)?;
+    let mut shown = visible_to(&caller, &state, servo);
+    if shown.exit.is_some() {
+        shown.note = one_off_files::left_behind(&api, &state, servo).await;
+    }
+    Ok(Json(shown))
 }
 
 pub(crate) async fn end(

@@ -79,7 +79,7 @@ pub struct Servo {
     pub exit: Option<Exit>,
     /// The command of a one-off servo.
     pub one_off: Option<String>,
-    /// In the answer that starts a one-off: what has happened to the files that the app has outside volumes.
+    /// Of a one-off, when it starts and for a minute after its end: what has happened to files outside volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
 }

@@ -139,7 +139,8 @@ pub struct ServoSpec {
     /// The tag of its image, whose current digest the host reports.
     #[since(6)]
     pub image_tag: Option<String>,
-    /// The app for which its host sets aside what it has written outside its volumes.
+    /// The app for which its host sets aside what it has written outside its volumes. Of a one-off, only
+    /// databases and uploads.
     #[since(7)]
     pub keeps_files_for: Option<crate::AppId>,
     /// The cluster moves those files into volumes. Otherwise the agent does, when a servo starts with a volume for them.

@@ -19,6 +19,7 @@ const DATA_OWNER: &str = "pontoon.data-owner";
 /// Set if it replaces that of the image, as JSON.
 const ENTRYPOINT: &str = "pontoon.entrypoint";
 const KEEPS_FILES_FOR: &str = "pontoon.keeps-files-for";
+const ONE_OFF: &str = "pontoon.one-off";
 const NAMES: &str = "pontoon.names";
 const APP: &str = "pontoon.app";
 const RELEASE: &str = "pontoon.release";
@@ -45,7 +46,12 @@ pub(in crate::runtime::docker) fn of_servo(settings: &DockerSettings, spec: &Ser
     labels.extend((*spec.data_owner() != spec.app).then(|| (DATA_OWNER.into(), spec.data_owner().to_string())));
     labels.extend(spec.entrypoint.as_ref().map(|words| (ENTRYPOINT.into(), serde_json::json!(words).to_string())));
     labels.extend(spec.keeps_files_for.map(|app| (KEEPS_FILES_FOR.into(), app.to_string())));
+    labels.extend(spec.one_off.then(|| (ONE_OFF.into(), true.to_string())));
     labels
+}
+
+pub(in crate::runtime::docker) fn is_one_off(labels: &HashMap<String, String>) -> bool {
+    labels.contains_key(ONE_OFF)
 }
 
 pub(in crate::runtime::docker) fn keeps_files_for(labels: &HashMap<String, String>) -> Option<pontoon_model::AppId> {

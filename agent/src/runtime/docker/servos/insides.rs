@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bollard::models::ContainerInspectResponse;
 use pontoon_kit::clock;
-use pontoon_model::{AppId, ServoId, ServoSpec, SetAside, Timestamp, Written};
+use pontoon_model::{AppId, Fate, ServoId, ServoSpec, SetAside, Timestamp, Written};
 
 use crate::runtime::docker::DockerRuntime;
 use crate::runtime::docker::containers::labels;
@@ -33,6 +33,7 @@ pub(super) struct Container {
     pub(super) copy: Option<(AppId, Arc<Mutex<Copy>>)>,
     /// Its volume of loose files, on the host.
     pub(super) loose_files: Option<PathBuf>,
+    pub(super) is_one_off: bool,
 }
 
 impl Containers {
@@ -40,9 +41,9 @@ impl Containers {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether its container is known, and none of its data is set aside when it goes.
-    pub(in crate::runtime::docker) fn has_no_copy(&self, servo: ServoId) -> bool {
-        self.known().get(&servo).is_some_and(|container| container.copy.is_none())
+    /// Whether its container is known, and is of a one-off or of a servo whose data is not kept.
+    pub(in crate::runtime::docker) fn is_short_lived(&self, servo: ServoId) -> bool {
+        self.known().get(&servo).is_some_and(|container| container.is_one_off || container.copy.is_none())
     }
 
     pub(in crate::runtime::docker) fn never_up(&self) -> MutexGuard<'_, BTreeSet<ServoId>> {
@@ -88,11 +89,14 @@ impl DockerRuntime {
         let layers = layers.map(|(layer, inside)| (layer.into(), inside.into())).collect();
         let created_at = Timestamp(found.created.as_deref().and_then(clock::parse_rfc3339).unwrap_or_default());
         let id = found.id.clone().unwrap_or_default();
-        let writable = Arc::new(Writable::new(layers, created_at).kept_in(self.memo_of(&id)));
+        let is_one_off = labels_of(found).is_some_and(labels::is_one_off);
+        let writable = Writable::new(layers, created_at).kept_in(self.memo_of(&id));
+        let writable = Arc::new(if is_one_off { writable.of_one_off() } else { writable });
         let copy = labels_of(found).and_then(labels::keeps_files_for).and_then(|app| copy_of(found, app));
         let loose =
             found.mounts.iter().flatten().find(|mount| mount.destination.as_deref() == Some(Written::LOOSE_FILES));
-        Container { id, writable, copy, loose_files: loose.and_then(|mount| mount.source.clone()).map(PathBuf::from) }
+        let loose_files = loose.and_then(|mount| mount.source.clone()).map(PathBuf::from);
+        Container { id, writable, copy, loose_files, is_one_off }
     }
 
     /// The file with what is only known of a container while it runs.
@@ -104,7 +108,9 @@ impl DockerRuntime {
 fn copy_of(found: &ContainerInspectResponse, app: AppId) -> Option<(AppId, Arc<Mutex<Copy>>)> {
     let labels = labels_of(found)?;
     let (servo, release) = (labels::servo(labels)?, labels::origin(labels).map(|origin| origin.release));
-    let record = SetAside { folder: folder_of(servo, found.id.as_ref()?), app, servo, release, ..SetAside::default() };
+    let fate = if labels::is_one_off(labels) { Fate::Undecided } else { Fate::Waiting };
+    let folder = folder_of(servo, found.id.as_ref()?);
+    let record = SetAside { folder, app, servo, release, fate, ..SetAside::default() };
     Some((app, Arc::new(Mutex::new(Copy::new(record)))))
 }
 

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use bollard::models::ContainerSummary;
+use bollard::models::{ContainerStateStatusEnum, ContainerSummary};
 use bollard::query_parameters::{
     InspectContainerOptions, ListContainersOptionsBuilder, RemoveContainerOptionsBuilder, RenameContainerOptionsBuilder,
 };
@@ -147,7 +147,8 @@ impl DockerRuntime {
         Ok(WrittenOnHost { in_servos, set_aside: self.shelf.of_app(app) })
     }
 
-    /// Some places with data of a servo, if it has any. With `copies` all of them, after copying them.
+    /// The places with data of a servo; with `copies`, after copying them. Those of a one-off count once it has ended,
+    /// and their copy is then final. Its container stays for its output.
     pub(in crate::runtime::docker) async fn written_by(
         &self,
         servo: ServoId,
@@ -156,16 +157,26 @@ impl DockerRuntime {
     ) -> io::Result<Vec<Written>> {
         let found = self.inspect(servo).await.map_err(io::Error::other)?;
         let Some(found) = found.filter(|_| !self.containers.never_up().contains(&servo)) else { return Ok(Vec::new()) };
-        let Container { writable, copy: Some((_, copy)), .. } = self.remember(servo, &found, None) else {
+        let Container { writable, copy: Some((_, copy)), is_one_off, .. } = self.remember(servo, &found, None) else {
             return Ok(Vec::new());
         };
+        if is_one_off {
+            if found.state.as_ref().and_then(|state| state.status) != Some(ContainerStateStatusEnum::EXITED) {
+                return Ok(Vec::new());
+            }
+            self.write_back_finally(servo).await;
+        }
         disposable.inspect(|paths| writable.set_disposable(paths));
         let (shelf, process) = (Arc::clone(&self.shelf), process_of(&found));
         blocking(move || {
             let root = process.and_then(|process| Folder::open(process.join("root")).ok());
-            match copies {
-                true => shelf.begin(&mut copy.lock().unwrap_or_else(PoisonError::into_inner), &writable, root.as_ref()),
-                false => writable.search(root.as_ref(), Extent::FirstPlace).map(listed),
+            if !copies {
+                return writable.search(root.as_ref(), Extent::AllPlaces).map(listed);
+            }
+            let mut copy = copy.lock().unwrap_or_else(PoisonError::into_inner);
+            match is_one_off {
+                true => shelf.finish(&mut copy, &writable).map(|()| Vec::new()),
+                false => shelf.begin(&mut copy, &writable, root.as_ref()),
             }
         })
         .await

@@ -30,7 +30,7 @@ impl DockerRuntime {
         Ok(())
     }
 
-    /// For a servo that has ended for good. What stays in its container is set aside, unless it is a one-off.
+    /// For a servo that has ended for good. What stays in its container is set aside, if its data is kept.
     pub(in crate::runtime::docker) async fn write_back_finally(&self, servo: ServoId) {
         let take = |container: &mut Container| Some((container.loose_files.take()?, Arc::clone(&container.writable)));
         let taken = self.containers.known().get_mut(&servo).and_then(take);

@@ -235,7 +235,7 @@ impl DockerRuntime {
             return Ok(created);
         }
         self.containers.known().remove(&spec.id);
-        self.containers.never_up().insert(spec.id);
+        self.containers.never_up().extend((!spec.one_off).then_some(spec.id));
         if let Err(error) = self.provide_parents(spec, &name).await {
             // As when one of them is a link.
             tracing::info!(%error, "the folders above a volume keep their owner");

@@ -15,6 +15,7 @@ use pontoon_proto::volumes::Folders;
 use tokio::time::{Instant, sleep};
 
 use super::Listings;
+use crate::apps::host_files;
 use crate::data::volumes::attempt::Attempt;
 use crate::data::volumes::streams::drain;
 use crate::sessions::send_to_host;
@@ -47,7 +48,7 @@ impl Attempt<'_> {
         let replaced = Box::new(SetAside { folder, app: app.id, at: self.copier.feed.now(), ..SetAside::default() });
         let merge = Transfer::MergeWritten { moves: adoption::moves(&state, &app, adoption), replaced };
         drain(self.copier.tunnels.open(to, merge).await?.into_bytes()).await?;
-        Ok(TaskStep::Adopted([(to.clone(), self.copier.find_written(&app, to, false).await?)].into()))
+        Ok(TaskStep::Adopted([(to.clone(), host_files::find(&self.copier.tunnels, &app, to, false).await?)].into()))
     }
 
     fn app_of(&self, adoption: &Adoption) -> io::Result<(Arc<State>, Arc<App>)> {
@@ -59,7 +60,8 @@ impl Attempt<'_> {
     /// Asks the hosts, and records their copies. Fails if one that is needed could not be made.
     async fn find(&self, adoption: &Adoption, hosts: &BTreeSet<HostName>, copies: bool) -> io::Result<Listings> {
         let (_, app) = self.app_of(adoption)?;
-        let answers = try_join_all(hosts.iter().map(|host| self.copier.find_written(&app, host, copies))).await?;
+        let answers =
+            try_join_all(hosts.iter().map(|host| host_files::find(&self.copier.tunnels, &app, host, copies))).await?;
         let found = Listings::from_iter(hosts.iter().cloned().zip(answers));
         self.step(TaskStep::Found(found.clone())).await?;
         let (state, app) = self.app_of(adoption)?;

@@ -13,7 +13,8 @@ use pontoon_proto::ReportedUsage;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{ANSWER_TIMEOUT, Copier, Listings};
+use super::{Copier, Listings};
+use crate::apps::host_files::{self, ANSWER_TIMEOUT};
 use crate::leader::{LeaderTask, Term};
 
 const RETRY: Duration = Duration::from_millis(500);
@@ -69,7 +70,7 @@ async fn note(copier: Copier, app: App, hosts: BTreeSet<HostName>, is_check: boo
 /// `None` once the host is lost.
 async fn answer_of(copier: &Copier, app: &App, host: &HostName) -> Option<WrittenOnHost> {
     while copier.feed.look(|state| state.host(host).is_some_and(|host| adoption::can_be_asked(host))) {
-        match copier.find_written(app, host, false).await {
+        match host_files::find(&copier.tunnels, app, host, false).await {
             Ok(found) => return Some(found),
             Err(error) => tracing::debug!(%error, %host, app = %app.name, "cannot ask a host for written files"),
         }
