@@ -91,7 +91,26 @@ fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
     temporary_keys_and_a_bucket_with_versioning(&cluster, &store, passphrase)?;
     cluster.run(&["backups", "off"])?.ok()?;
     ensure!(cluster.json(&["backups", "show"])?.is_null(), "it is off");
+
+    // The folder still has the bundles, encrypted with the former passphrase.
+    let stored = fs::read_dir(latest_bundles(disk)?)?.flatten().map(|file| file.path());
+    let former = stored.map(|path| Ok((fs::read(&path)?, path))).collect::<Result<Vec<_>>>()?;
+    let anew = cluster.json(&["backups", "set", disk])?;
+    let renewed = anew["passphrase"].as_str().filter(|new| *new != passphrase).context("a new passphrase")?;
+    let (code, said) = restore("renewed", disk, renewed)?;
+    ensure!(code == 0 && said.contains("2 bundles here"), "{code}: {said}");
+
+    // As version 1.1 has left them.
+    cluster.run(&["backups", "off", "--force"])?.ok()?;
+    former.iter().try_for_each(|(content, path)| fs::write(path, content))?;
+    let (code, said) = restore("without-builds", disk, renewed)?;
+    ensure!(code == 0 && said.contains("with 1 app,") && !said.contains("2 bundles here"), "{code}: {said}");
     Ok(())
+}
+
+fn latest_bundles(target: &str) -> Result<std::path::PathBuf> {
+    let latest = fs::read_dir(target)?.flatten().find(|one| one.file_name().to_string_lossy().ends_with("-latest"));
+    Ok(latest.context("the folder of the latest state")?.path().join("bundles"))
 }
 
 fn temporary_keys_and_a_bucket_with_versioning(cluster: &Cluster, store: &S3, passphrase: &str) -> Result<()> {

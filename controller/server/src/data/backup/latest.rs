@@ -9,6 +9,7 @@ use std::io::{self, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pontoon_backup::seal::{SecretString, open_from};
 use pontoon_core::command::{NoteLatestBackup, NoteStoredState};
 use pontoon_core::data::readiness;
@@ -33,6 +34,7 @@ const BUNDLES_GRACE: Duration = Duration::from_secs(5);
 /// A failure is reported when it has happened this often in a row.
 const REPORTED_AFTER: u32 = 3;
 const READ_AT_ONCE: usize = 256 * 1024;
+const OPENED_AT_ONCE: usize = 8;
 
 /// The folder with the latest state of a cluster.
 pub(super) fn folder(target: &Target, cluster: &str) -> Target {
@@ -50,7 +52,25 @@ pub struct Bundles {
 impl Bundles {
     const FOLDER: &str = "bundles";
 
+    /// Those that the passphrase opens. The apps of others can be deployed again, so they must not stop a restore.
     pub async fn list(latest: &Target, passphrase: SecretString) -> Result<Self, TargetError> {
+        let mut bundles = Self::list_all(latest, passphrase).await?;
+        bundles.stored = &bundles.stored - &bundles.unreadable().await?;
+        Ok(bundles)
+    }
+
+    /// Those that an earlier passphrase has encrypted, as before `backup off`, or whose header is damaged.
+    async fn unreadable(&self) -> Result<BTreeSet<Digest>, TargetError> {
+        let check = async |digest: Digest| {
+            let opens = self.folder.opens(&digest.to_string(), self.passphrase.clone()).await?;
+            Ok::<_, TargetError>((!opens).then_some(digest))
+        };
+        let checks = stream::iter(Vec::from_iter(self.stored.iter().copied().map(check)));
+        let found: Vec<_> = checks.buffer_unordered(OPENED_AT_ONCE).try_collect().await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+
+    async fn list_all(latest: &Target, passphrase: SecretString) -> Result<Self, TargetError> {
         let (folder, stored) = (latest.below(Self::FOLDER), Self::digests(latest).await?);
         Ok(Self { folder, stored, passphrase, runtime: Handle::current() })
     }
@@ -89,6 +109,8 @@ impl LeaderTask for LatestKeeper {
     async fn lead(&mut self, term: &Term) {
         let (mut stored, mut due) = (None, Instant::now());
         let mut reporter = Reporter { maker: &self.0, failures: 0 };
+        // The time of the `backup set` after which this leader has opened all bundles.
+        let mut opened_since = None;
         loop {
             next_tick(CHECK_EVERY).await;
             let state = self.0.feed.snapshot();
@@ -101,7 +123,15 @@ impl LeaderTask for LatestKeeper {
             let row = state.backups().filter(|row| row.progress.last.is_some() && state.is_target_open());
             let Some(row) = row.filter(|_| stored != Some(state.index())) else { continue };
             due = Instant::now() + INTERVAL - BUNDLES_GRACE;
-            let result = async { Round::new(&self.0, term, &state, row)?.run(&mut reporter).await }.await;
+            let running = async {
+                let round = Round::new(&self.0, term, &state, row)?;
+                if opened_since != Some(row.progress.since) {
+                    round.remove_unreadable_bundles().await?;
+                    opened_since = Some(row.progress.since);
+                }
+                round.run(&mut reporter).await
+            };
+            let result = running.await;
             match &result {
                 Ok(_) => reporter.succeeded().await,
                 Err(error) => reporter.failed(error).await,
@@ -171,9 +201,22 @@ impl<'a> Round<'a> {
         self.present.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// So that they are stored again.
+    async fn remove_unreadable_bundles(&self) -> Result<(), TargetError> {
+        let bundles = Bundles::list_all(&self.latest, self.passphrase.clone()).await?;
+        let unreadable = bundles.unreadable().await?;
+        if !unreadable.is_empty() {
+            self.claim().await?;
+        }
+        for digest in unreadable {
+            bundles.folder.remove(&digest.to_string()).await?;
+        }
+        Ok(())
+    }
+
     /// Returns the index of a state that needs no further round.
     async fn run(&self, reporter: &mut Reporter<'_>) -> Result<u64, TargetError> {
-        let bundles = Arc::new(Bundles::list(&self.latest, self.passphrase.clone()).await?);
+        let bundles = Arc::new(Bundles::list_all(&self.latest, self.passphrase.clone()).await?);
         self.present().clone_from(&bundles.stored);
         let (wanted_before, all_sent) = (self.bundles_of(self.before), CancellationToken::new());
         let sending = async {
@@ -192,10 +235,10 @@ impl<'a> Round<'a> {
         Ok(if has_all_bundles { index } else { self.before.index() })
     }
 
-    /// Fails if this round may no longer write where it began, as after a fence.
+    /// Fails if this round may no longer write where it began, as after a fence, or with its passphrase.
     fn current_state(&self) -> Result<Arc<State>, TargetError> {
         let state = self.maker.feed.snapshot();
-        let is_same_place = state.backups().is_some_and(|row| row.target.url == self.row.target.url)
+        let is_same_place = state.backups().is_some_and(|row| row.progress.since == self.row.progress.since)
             && state.backup_writer().folder == self.before.backup_writer().folder;
         if !is_same_place || !state.is_target_open() {
             return Err(TargetError::Refused(format!("this cluster no longer writes to {}", self.latest.url())));

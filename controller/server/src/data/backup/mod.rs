@@ -75,7 +75,10 @@ pub enum BackupError {
     Blobs(#[from] BlobError),
     #[error("cannot create the store of the restored controller")]
     Snapshot(#[from] SnapshotError),
-    #[error("{0}; restore a scheduled backup instead, by its name. Nothing was changed")]
+    #[error(
+        "{0}. Nothing was restored. Try again; if it fails again, delete that file from the target, and deploy its app \
+         after the restore"
+    )]
     Bundle(String),
     /// The caller's last step failed.
     #[error("{0}")]

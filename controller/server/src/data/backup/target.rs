@@ -287,6 +287,21 @@ impl Target {
         Ok(ReceiverStream::new(parts))
     }
 
+    /// Whether the passphrase opens a file that [`Self::write`] has stored. Only its header is read.
+    pub(super) async fn opens(&self, name: &str, passphrase: SecretString) -> Result<bool, TargetError> {
+        /// Several times the header of a file with one passphrase.
+        const HEADER_BYTES: u64 = 1024;
+        let path = self.path(name);
+        let size = self.store.head(&path).await.map_err(|error| self.explain(&error))?.size;
+        if size == 0 {
+            return Ok(false);
+        }
+        let header =
+            self.store.get_range(&path, 0..size.min(HEADER_BYTES)).await.map_err(|error| self.explain(&error))?;
+        let opening = pontoon_kit::spawn_blocking(move || open_from(&header[..], passphrase).is_ok());
+        opening.await.map_err(|error| TargetError::local(&error))
+    }
+
     /// Reads a whole backup and checks it.
     pub async fn verify(&self, name: &str, passphrase: SecretString) -> Result<Contents, TargetError> {
         let file = self.read(name).await?;

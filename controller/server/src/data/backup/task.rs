@@ -8,7 +8,7 @@ use pontoon_consensus::{ProposeError, Proposer, StateFeed};
 use pontoon_core::command::{NoteBackup, NoteKeptBackups};
 use pontoon_core::level;
 use pontoon_kit::{CancellationToken, next_tick};
-use pontoon_model::{BackupTarget, BackupsRow, Place, StoredBackup, Timestamp, Trouble};
+use pontoon_model::{BackupsRow, Place, StoredBackup, Timestamp, Trouble};
 
 use super::{Source, Target, TargetError, stream, superfluous};
 use crate::blobs::{BlobStore, Fetcher};
@@ -52,10 +52,9 @@ impl LeaderTask for BackupMaker {
 }
 
 impl BackupMaker {
-    /// A backup in a former target must not count for the new one.
-    fn is_still_target(&self, BackupsRow { target, .. }: &BackupsRow) -> bool {
-        let is_same = |now: &BackupTarget| now.url == target.url && now.endpoint == target.endpoint;
-        self.feed.look(|state| state.backups().is_some_and(|row| is_same(&row.target)))
+    /// A backup in a former target, or with a former passphrase, must not count for the new one.
+    fn is_still_target(&self, former: &BackupsRow) -> bool {
+        self.feed.look(|state| state.backups().is_some_and(|row| row.progress.since == former.progress.since))
     }
 
     async fn make_and_describe(&self, row: &BackupsRow) -> NoteBackup {

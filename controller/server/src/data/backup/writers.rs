@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use pontoon_backup::seal::{SecretString, open_from};
+use pontoon_backup::seal::SecretString;
 use pontoon_kit::clock;
 use pontoon_model::{BackupWriter, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -97,9 +97,7 @@ impl Target {
         if self.writers_in(&own.folder, cluster).await?.iter().any(|writer| writer.since == Some(own.since)) {
             return Ok(());
         }
-        let file = newest.folder.read(&newest.name).await?;
-        let opens = pontoon_kit::spawn_blocking(move || open_from(file, passphrase).is_ok()).await;
-        if opens.map_err(|error| TargetError::local(&error))? {
+        if newest.folder.opens(&newest.name, passphrase).await? {
             return Ok(());
         }
         Err(TargetError::Content(format!(

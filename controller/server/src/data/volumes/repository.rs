@@ -193,7 +193,10 @@ impl Attempt<'_> {
         let (state, location, at) = (self.copier.feed.snapshot(), &repository.location, self.copier.feed.now());
         let all = state.copies_of(self.app).into_iter().flat_map(|copies| &copies.snapshots);
         let known: Vec<_> = all.filter(|snapshot| snapshot.location == *location).collect();
-        if known.is_empty() && matches!(location.place, Place::Storage(_)) {
+        // After `backup off`, the same target has another passphrase.
+        let set_at = state.backups().map(|row| row.progress.since);
+        let is_first_since_set = known.last().is_none_or(|last| Some(last.at) < set_at);
+        if is_first_since_set && matches!(location.place, Place::Storage(_)) {
             let password = Bytes::from(self.copier.password(self.app, repository)?);
             let file = Location { path: format!("{}/{PASSWORD_FILE}", location.path), ..location.clone() };
             self.copier.store(&file, stream::iter([Ok(password)]).boxed(), 0).await?;
