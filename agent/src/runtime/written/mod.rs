@@ -11,6 +11,7 @@ use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -37,6 +38,8 @@ pub struct Writable {
     layers: Vec<(PathBuf, PathBuf)>,
     created_at: Timestamp,
     started_at: OnceLock<Timestamp>,
+    /// Whether the servo may take work before it counts as started, since no health check says when that is.
+    works_at_once: AtomicBool,
     /// Remembered, since only a running container shows the files of its image.
     shipped: Mutex<BTreeMap<PathBuf, Shipped>>,
     disposable: Mutex<Vec<PathBuf>>,
@@ -97,6 +100,10 @@ impl Writable {
         if self.started_at.set(now.min(self.created_at.plus(LONGEST_START))).is_ok() {
             self.save();
         }
+    }
+
+    pub(super) fn set_works_at_once(&self, works_at_once: bool) {
+        self.works_at_once.store(works_at_once, Ordering::Relaxed);
     }
 
     pub(super) fn set_disposable(&self, paths: &[String]) {
@@ -264,6 +271,17 @@ pub(crate) mod tests {
         for (layer, is_error) in [("", false), ("file", true), ("file/below", true)] {
             let writable = Writable::new(vec![(folder.path().join(layer), "/".into())], Timestamp(0));
             assert_eq!(writable.search(None, Extent::AllPlaces).is_err(), is_error, "{layer}");
+        }
+    }
+
+    #[test]
+    fn what_a_worker_writes_during_its_start_counts_in_folders_for_data() {
+        let layer = folder_with("app/data/jobs.json app/staticfiles/logo.png app/rendered.yml");
+        for (works_at_once, expected) in [(false, &[][..]), (true, &[PathBuf::from("/app/data")])] {
+            let created_at = Timestamp(pontoon_kit::clock::unix_millis() - 5_000);
+            let writable = Writable::new(vec![(layer.path().into(), "/".into())], created_at);
+            writable.set_works_at_once(works_at_once);
+            assert_eq!(Vec::from_iter(writable.search(None, Extent::AllPlaces).unwrap().into_keys()), expected);
         }
     }
 

@@ -6,6 +6,7 @@ use std::fs::Metadata;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 
 use pontoon_model::{MemoryBytes, Written};
 
@@ -133,7 +134,9 @@ impl Search<'_> {
         let is_by_product = has_ending(own, SKIPPED_ENDINGS) || has_ending(own, BUILT_ENDINGS) || is_of_tool;
         // An upload may keep an older time of modification.
         let is_among_data = !is_code(own) && folder.iter().any(is_named_for_data);
-        is_new && !is_by_product && !is_of_system(folder) && (is_among_data || writable.has_own_content(file))
+        let has_own_content = writable.has_own_content(file);
+        let is_early_result = is_among_data && has_own_content && writable.works_at_once.load(Ordering::Relaxed);
+        (is_new || is_early_result) && !is_by_product && !is_of_system(folder) && (is_among_data || has_own_content)
     }
 
     /// Returns whether it is a new loose file. Its folder has `loose` others.

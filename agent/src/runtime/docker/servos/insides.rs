@@ -60,6 +60,7 @@ impl DockerRuntime {
         // A container from before an upgrade has no label for its app.
         let container = self.remember(spec.id, &found, spec.keeps_files_for);
         container.writable.set_disposable(&spec.disposable);
+        container.writable.set_works_at_once(spec.min_uptime.is_some());
         container.writable.save();
         let names = labels_of(&found).map(labels::names).unwrap_or_default();
         let addresses = crate::host::internal_addresses::AddressBlock::of(&self.settings.host).assign(&names);
