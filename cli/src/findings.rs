@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use pontoon_api::apps::findings::{Finding, Findings};
 use pontoon_api::call;
+use pontoon_api::states::FindingCode;
 use pontoon_model::AppName;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -42,6 +43,21 @@ pub(crate) async fn soon(client: &Client, app: &AppName) -> Findings {
         }
     }
     found
+}
+
+/// Unlike its volumes, they do not outlive an app. `removed` is its name in the trash, or that of its project.
+pub(crate) async fn note_files_outside_volumes(client: &Client, app: &AppName, removed: &str) {
+    let found = soon(client, app).await.findings;
+    let of_files = found.iter().filter(|finding| finding.code == FindingCode::NoVolume);
+    let paths = Vec::from_iter(of_files.filter_map(|finding| Some(finding.id.split_once(':')?.1.to_owned())));
+    if !paths.is_empty() {
+        output::note(&format!(
+            "note: {app} has written {} outside its volumes. These files go to the trash with it, and a new app of \
+             this name does not get them. To keep them, run `pontoon volume adopt --app {app}` before it is removed, \
+             or after `pontoon trash restore {removed}`",
+            output::one_line(&pontoon_model::list_paths(&paths))
+        ));
+    }
 }
 
 pub(crate) fn describe(finding: &Finding) -> String {

@@ -5,7 +5,6 @@ use std::io::{self, IsTerminal};
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use pontoon_api::apps::{Lock, Protection};
-use pontoon_api::states::FindingCode;
 use pontoon_api::{App, CreateApp, call};
 use pontoon_model::{AppLimits, AppName, MemoryBytes};
 
@@ -138,7 +137,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Unlock(which) => lock(session, &which.name()?, false).await?,
         Verb::Remove { which, yes } => {
             let name = which.name()?;
-            note_files_outside_volumes(client, &name).await;
+            findings::note_files_outside_volumes(client, &name, name.as_str()).await;
             if !yes {
                 client.send(call::show_app(&name)).await?;
                 confirm(&name)?;
@@ -183,21 +182,6 @@ pub(crate) async fn inherited_data(client: &Client, app: &AppName) -> Option<Str
         output::counted(data.volumes.len() as u64, "volume"),
         output::counted(data.snapshots.len() as u64, "snapshot"),
     ))
-}
-
-/// Unlike its volumes, they do not outlive an app.
-async fn note_files_outside_volumes(client: &Client, app: &AppName) {
-    let found = findings::soon(client, app).await.findings;
-    let of_files = found.iter().filter(|finding| finding.code == FindingCode::NoVolume);
-    let paths = Vec::from_iter(of_files.filter_map(|finding| Some(finding.id.split_once(':')?.1.to_owned())));
-    if !paths.is_empty() {
-        output::note(&format!(
-            "note: {app} has written {} outside its volumes. These files go to the trash with it, and a new app of \
-             this name does not get them. To keep them, run `pontoon volume adopt --app {app}` before it is removed, \
-             or after `pontoon trash restore {app}`",
-            output::one_line(&pontoon_model::list_paths(&paths))
-        ));
-    }
 }
 
 /// Fails unless the user types the app's name.

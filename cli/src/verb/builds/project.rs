@@ -250,6 +250,11 @@ async fn destroy(
         (true, false) => "; its volumes and variables are kept for its next deploy, unless you add --volumes",
         (true, true) => "; its volumes are set aside until `pontoon volume prune`, and its variables are kept",
     };
+    let note = |one: &ProjectService| {
+        let (client, app, project) = (&session.client, one.app.clone(), project.as_str());
+        async move { crate::findings::note_files_outside_volumes(client, &app, project).await }
+    };
+    futures_util::future::join_all(known.services.iter().map(note)).await;
     yes.confirm(&project, &format!("destroys the project {project} with {apps}{data}"))?;
     let changed = session.client.send(call::destroy_project(&project, &DestroyProjectQuery { volumes })).await?;
     Ok(output::print(session.format, &changed, |_| {

@@ -264,7 +264,7 @@ impl State {
         }
         if let Some((other, _)) = live.settings.volumes.iter().find(|(_, other)| other.path == mount.path) {
             return Err(Rejected::conflict(format!(
-                "{name} has the volume {other} at {} now, where {volume} was; remove that one first",
+                "{name} has the volume {other} at {} now, where {volume} was; first deploy it without that volume",
                 mount.path
             )));
         }
