@@ -1,9 +1,10 @@
 //! Asks an app for the configuration files and dumps that it has. One is exposed if the answer has its content.
 
+use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
 use pontoon_model::Written;
 use pontoon_proto::observed::Symptom;
 
@@ -14,10 +15,11 @@ use crate::runtime::written::{has_ending, is_database, is_one_of};
 
 /// The variable in which an app lists the private files that it serves on purpose.
 pub(super) const DOWNLOADS: &str = "SERVE_DOWNLOADS";
-const DUMP_ENDINGS: &str = "bak dump sql";
+const DUMP_ENDINGS: &str = "bak dump pgdump sql";
 /// SQL files with these names have no rows of users.
 const SCHEMA_NAMES: &str = "init migrate migration schema";
-const SECRET_ENDINGS: &str = "env key p12 pfx";
+const WRAPPER_ENDINGS: &str = "backup bz2 gz old orig save tar tgz xz zip zst";
+const SECRET_ENDINGS: &str = "env jks key keystore p12 pfx ppk";
 const SECRET_NAMES: &str = ".env .env.local .env.production .htpasswd .npmrc credentials.json id_rsa secrets.json";
 /// Files with these endings are settings if they have one of these names. Pages often load JSON on purpose.
 const SETTINGS_ENDINGS: &str = "cfg conf inc ini properties py toml yaml yml";
@@ -29,7 +31,10 @@ const SYSTEM: &str = "proc sys usr";
 const PUBLIC: &str = "build dist htdocs html public public_html static web www wwwroot";
 const MOST_ENTRIES: usize = 3_000;
 const MOST_DEPTH: usize = 4;
-const MOST_REQUESTS: usize = 12;
+const MOST_REQUESTS: usize = 36;
+const REQUESTS_AT_ONCE: usize = 12;
+/// Of the files with one folder and ending, which an app usually treats alike. Many such files must not hide others.
+const MOST_ALIKE: usize = 3;
 /// How much of a file is compared.
 const COMPARED: usize = 1_024;
 /// SQLite's header has a counter after this, which changes with every write.
@@ -38,14 +43,15 @@ const COMPARED_OF_DATABASE: usize = 16;
 /// `downloads` is the value of [`DOWNLOADS`].
 pub(super) async fn probe(visitor: &Visitor<'_>, insides: &Insides, downloads: &str) -> Vec<Symptom> {
     let Some(process) = insides.process.clone() else { return Vec::new() };
+    let downloads = downloads.to_owned();
     let search = move || {
         let folders = [loose_files(&process), Folder::open(process.join("cwd"))];
-        Vec::from_iter(folders.iter().flatten().flat_map(candidates).take(MOST_REQUESTS))
+        Vec::from_iter(folders.iter().flatten().flat_map(|folder| candidates(folder, &downloads)).take(MOST_REQUESTS))
     };
-    let mut candidates = pontoon_kit::spawn_blocking(search).await.unwrap_or_default();
-    candidates.retain(|(path, _)| !downloads.split_whitespace().any(|one| Path::new("/").join(path).starts_with(one)));
+    let candidates = pontoon_kit::spawn_blocking(search).await.unwrap_or_default();
     let checks = Vec::from_iter(candidates.iter().map(|(path, start)| check(visitor, path, start)));
-    join_all(checks).await.into_iter().flatten().collect()
+    let found: Vec<_> = stream::iter(checks).buffered(REQUESTS_AT_ONCE).collect().await;
+    found.into_iter().flatten().collect()
 }
 
 /// The adopted files of the app's folder, which has only links to them.
@@ -64,14 +70,15 @@ fn compared(path: &Path) -> usize {
     if is_database(path) { COMPARED_OF_DATABASE } else { COMPARED }
 }
 
-/// The paths at which private files may be served, each with the start of its file. Databases come first.
-fn candidates(source: &Folder) -> Vec<(PathBuf, Vec<u8>)> {
+/// The paths at which private files may be served, each with the start of its file. Databases come first, and
+/// settings last.
+fn candidates(source: &Folder, downloads: &str) -> Vec<(PathBuf, Vec<u8>)> {
     let is_root = source.has("proc");
     let is_skipped = |name: &std::ffi::OsStr| is_one_of(name, SKIPPED) || (is_root && is_one_of(name, SYSTEM));
     let enters = |path: &Path| path.iter().count() < MOST_DEPTH && !path.iter().any(is_skipped);
     let mut files = source.files("".as_ref(), MOST_ENTRIES, &enters);
     files.retain(|file| file.metadata.len() > 0 && is_private(&file.path));
-    files.sort_by_key(|file| (!is_database(&file.path), file.path.iter().count()));
+    files.sort_by_key(|file| (!is_database(&file.path), !is_secret(&file.path), file.path.iter().count()));
     let paths = files.iter().flat_map(|file| {
         let is_public = |folder: &&Path| folder.file_name().is_some_and(|name| is_one_of(name, PUBLIC));
         let roots = file.path.ancestors().find(is_public).into_iter().chain([Path::new("")]);
@@ -82,6 +89,15 @@ fn candidates(source: &Folder) -> Vec<(PathBuf, Vec<u8>)> {
         source.file(path).ok()?.take(compared(path) as u64).read_to_end(&mut start).ok()?;
         Some((served.to_owned(), start))
     };
+    let is_download =
+        |served: &Path| downloads.split_whitespace().any(|one| Path::new("/").join(served).starts_with(one));
+    let mut alike = BTreeMap::<_, usize>::new();
+    let paths = paths.filter(|(_, served)| !is_download(served)).filter(|(_, served)| {
+        let count = alike.entry((served.parent(), served.extension())).or_default();
+        *count += 1;
+        // The top folder also has the files that an app serves by name.
+        *count <= MOST_ALIKE || served.iter().count() == 1
+    });
     paths.filter_map(with_start).take(MOST_REQUESTS).collect()
 }
 
@@ -102,8 +118,14 @@ pub(super) fn is_secret(path: &Path) -> bool {
     is_key || is_dump || (is_database(path) && !path.ends_with("Thumbs.db"))
 }
 
+/// Without the endings of archives and of copies, as in `a.sql.1.gz` or `a.key~`.
 fn unpacked(path: &Path) -> PathBuf {
-    if has_ending(path, "gz zip") { path.with_extension("") } else { path.to_owned() }
+    let mut path = PathBuf::from(path.to_string_lossy().trim_end_matches('~'));
+    let is_number = |ending: &std::ffi::OsStr| ending.to_str().is_some_and(|ending| ending.parse::<u64>().is_ok());
+    while has_ending(&path, WRAPPER_ENDINGS) || path.extension().is_some_and(is_number) {
+        path.set_extension("");
+    }
+    path
 }
 
 #[cfg(test)]
@@ -142,6 +164,14 @@ mod tests {
     }
 
     #[test]
+    fn neither_downloads_nor_many_files_of_one_kind_hide_a_key() {
+        let many = String::from_iter((0..50).map(|number| format!("files/{number}/a.sql seeds/{number}.sql ")));
+        let source = folder_with(&format!("{many} z/y/z.key"));
+        let found = candidates(&Folder::open(source.path()).unwrap(), "/files/");
+        assert_eq!((found.len(), found[MOST_ALIKE].0.as_path()), (MOST_ALIKE + 1, Path::new("z/y/z.key")));
+    }
+
+    #[test]
     fn neither_the_system_nor_the_schema_of_an_installer_is_private() {
         for (files, expected) in [
             ("usr/a.db", 1),
@@ -149,8 +179,9 @@ mod tests {
             ("install/schema.sql", 0),
             ("install/.env", 1),
             ("migrate.sql", 0),
+            ("a.sql.1.gz a.key~ a.sql.orig a.tar.gz", 3),
         ] {
-            assert_eq!(candidates(&Folder::open(folder_with(files).path()).unwrap()).len(), expected, "{files}");
+            assert_eq!(candidates(&Folder::open(folder_with(files).path()).unwrap(), "").len(), expected, "{files}");
         }
     }
 }
