@@ -2,9 +2,12 @@
 # Sourced by serve-static and serve-php. Sets two regular expressions: PRIVATE matches the paths of keys, dumps and
 # database files, and DOWNLOADS those that $SERVE_DOWNLOADS lists. They have no backslashes, which servers unquote.
 
-endings='aof|bak|db3?|duckdb|dump|env|key|p12|pem|pfx|rdb|sql|sqlite3?'
+endings='aof|bak|db3?|duckdb|dump|env|jks|key|keystore|p12|pem|pfx|pgdump|ppk|rdb|sql|sqlite3?'
 names='id_(dsa|ecdsa|ed25519|rsa)|(credentials|secrets)[.]json|service[-_]?account[^/]*[.]json|Staticfile[.]auth'
-export PRIVATE="(?i)([.]($endings)(-journal|-shm|-wal)?|/($names))([.](bz2|gz|old|tar|tgz|xz|zip|zst))*~?\$"
+names="$names|(config|database|db|settings)[.]inc|backups?([-_.][0-9][-_.0-9T]*)?[.](7z|tar|tgz|zip)"
+# What archivers, editors and people add to the name of a copy. Such a copy of a PHP file would be sent as text.
+copy='([.](7z|backup|bz2|gz|old|orig|save|swp|tar|tgz|tmp|xz|zip|zst|[0-9]+)|~)'
+export PRIVATE="(?i)(([.]($endings)(-journal|-shm|-wal)?|/($names))$copy*|[.]php$copy+)\$"
 
 export DOWNLOADS='(?!)'
 set -f

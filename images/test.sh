@@ -87,8 +87,9 @@ serve() { # RUNTIME COMMAND
 # The web server of this runtime keeps keys, dumps and databases of $tree to itself, unless they are listed.
 refuses_private_files() { # RUNTIME COMMAND
     local path private=(backup.sql old/Shop.SQL.gz server.key privkey.pem id_rsa a.sqlite3 store/a.db store/a.db-wal axsql.sql)
-    private+=(tls.pem dump.sql.tar.gz x.sql~ service-account.json)
-    local public=(cert.crt sql.txt a.sql files/a.db)
+    private+=(tls.pem dump.sql.tar.gz x.sql~ service-account.json dump.sql.1 a.sql.orig a.pgdump a.ppk a.jks)
+    private+=(wp-config.php~ wp-config.php.save config.inc backup.tar.gz backup-2027-01-06.zip)
+    local public=(backup-tool-1.2.tar.gz cert.crt sql.txt a.sql files/a.db)
     for path in "${private[@]}" "${public[@]}"; do printf content | install -D -m 0644 /dev/stdin "$tree/$path"; done
     SERVE_DOWNLOADS='/a.sql /files/' serve "$1" "$2"
     for path in "${private[@]}" backup.sq%6c store/a.db/x files/../backup.sql files/%2e%2e/backup.sql; do
