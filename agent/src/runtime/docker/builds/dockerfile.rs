@@ -91,11 +91,12 @@ impl DockerRuntime {
             return Ok(false);
         }
         let Ok(image) = self.engine.inspect_image(name).await else { return Ok(false) };
-        let was_pulled = tags::pulled_digest(&self.engine, &image, name, logins).await?.is_some();
-        if !was_pulled {
+        let is_in_registry = tags::pulled_digest(&self.engine, &image, name, logins).await?.is_some()
+            || tags::is_in_named_registry(&self.engine, name, logins).await?;
+        if !is_in_registry {
             say(job, &format!("-----> Using this host's image {name} without a pull: it was made here")).await;
         }
-        Ok(was_pulled)
+        Ok(is_in_registry)
     }
 
     /// Returns the id of the image. Docker stops the build if this future is dropped.

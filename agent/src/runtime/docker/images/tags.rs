@@ -51,11 +51,34 @@ async fn ask_registry(engine: &Docker, name: &str, logins: &Logins) -> Result<Di
 }
 
 /// Docker Hub denies access to a repository that does not exist. With a login, 401 may also mean a wrong password.
-fn is_not_found(error: &EngineError, logins: &Logins) -> bool {
+fn is_not_found(error: &EngineError, name: &str, logins: &Logins) -> bool {
     match status(error) {
         Some(403 | 404) => true,
-        Some(401) => logins.for_host(HUB).is_none(),
+        Some(401) => logins.for_host(registry(name)).is_none(),
         _ => false,
+    }
+}
+
+/// Whether an image that was made on this host has the name of one in a registry. That one counts then. Docker Hub is
+/// not asked, since every short name would be its own.
+pub(in crate::runtime::docker) async fn is_in_named_registry(
+    engine: &Docker,
+    name: &str,
+    logins: &Logins,
+) -> Result<bool, String> {
+    let host = registry(name);
+    // Podman gives local images the second one.
+    if [HUB, "localhost"].contains(&host) {
+        return Ok(false);
+    }
+    match ask_registry(engine, name, logins).await {
+        Ok(_) => Ok(true),
+        Err(error) if is_not_found(&error, name, logins) => Ok(false),
+        Err(error) => Err(format!(
+            "cannot ask {host} for {name}: {}. Try again later. To deploy this host's image instead, give it a name \
+             without a registry with `docker tag`",
+            describe(&error)
+        )),
     }
 }
 
@@ -80,7 +103,7 @@ pub(in crate::runtime::docker) async fn pulled_digest(
     }
     match ask_registry(engine, pinned, logins).await {
         Ok(_) => Ok(digest),
-        Err(error) if is_not_found(&error, logins) => Ok(None),
+        Err(error) if is_not_found(&error, name, logins) => Ok(None),
         Err(error) => Err(format!(
             "cannot ask Docker Hub whether this host's {name} is the newest: {}. Try again later, or deploy a file \
              from `docker save` with `pontoon deploy --image FILE`",
@@ -95,6 +118,20 @@ mod tests {
 
     use super::*;
     use crate::runtime::docker::engine::mock::MockEngine;
+
+    #[tokio::test]
+    async fn a_local_image_with_the_name_of_a_registry_counts_only_if_that_has_none() {
+        let engine = MockEngine::start(|_, path| match path.rsplit(':').next() {
+            Some("pushed/json") => (200, json!({ "Descriptor": { "digest": "sha256:ab" }, "Platforms": [] })),
+            Some("down/json") => (500, json!({ "message": "connection refused" })),
+            _ => (404, json!({ "message": "manifest unknown" })),
+        });
+        let asked = async |name| is_in_named_registry(&engine.client(), name, &Logins::parse(None).unwrap()).await;
+        assert_eq!(asked("registry.example/shop:pushed").await, Ok(true));
+        assert_eq!(asked("registry.example/shop:local").await, Ok(false));
+        assert!(asked("registry.example/shop:down").await.unwrap_err().contains("connection refused"));
+        assert_eq!(asked("shop:down").await, Ok(false));
+    }
 
     #[tokio::test]
     async fn with_the_image_store_of_containerd_only_the_registry_knows_whether_an_image_was_pulled() {
