@@ -55,7 +55,7 @@ pub struct SetArgs {
     /// Do not order a certificate for this host name; can be repeated
     #[arg(long, value_name = "HOST")]
     pub except: Vec<String>,
-    /// Agree to the authority's terms of service
+    /// Agree to the authority's terms of service, and replace all settings. Without it, only those that you name change
     #[arg(long)]
     pub agree_tos: bool,
 }
@@ -80,9 +80,13 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 }
 
 async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
-    if !args.agree_tos {
-        let terms = "read the authority's terms of service (Let's Encrypt: https://letsencrypt.org/repository), then add --agree-tos";
-        return Err(Usage(terms.to_owned()).into());
+    let names_authority = args.directory.is_some() || args.staging;
+    if !args.agree_tos && (names_authority || !session.client.send(call::show_acme()).await?.on) {
+        let terms = match &args.directory {
+            Some(directory) => format!("the terms of service of {directory}"),
+            None => "the terms of service of Let's Encrypt at https://letsencrypt.org/repository".to_owned(),
+        };
+        return Err(Usage(format!("read {terms}, then add --agree-tos")).into());
     }
     let read =
         |path: &PathBuf| small_file::read(path, MOST_PEM).with_context(|| format!("cannot read {}", path.display()));
@@ -102,11 +106,16 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
         except: args.except,
     };
     let changed = session.client.send(call::set_acme(&body)).await?;
-    Ok(output::print(session.format, &changed, |_| {
-        "the cluster now orders and renews a certificate for every domain without an uploaded one. This needs DNS records that \
-         point to the balancers, and port 80 or 443 open to the internet; `pontoon acme show` shows the state of each domain"
-            .to_owned()
-    })?)
+    let done = match (args.agree_tos, &body.directory) {
+        (false, _) => "changed; `pontoon acme show` shows the settings".to_owned(),
+        (true, directory) => format!(
+            "the cluster now orders and renews a certificate from {} for every domain without an uploaded one. This \
+             needs DNS records that point to the balancers, and port 80 or 443 open to the internet; `pontoon acme \
+             show` shows the state of each domain",
+            directory.as_deref().unwrap_or("Let's Encrypt")
+        ),
+    };
+    Ok(output::print(session.format, &changed, |_| done)?)
 }
 
 fn show(acme: &Acme) -> String {

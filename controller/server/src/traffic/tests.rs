@@ -129,6 +129,20 @@ async fn a_certificate_is_checked_listed_without_its_key_and_removed() {
 }
 
 #[tokio::test]
+async fn acme_settings_without_consent_keep_the_authority_and_what_they_do_not_name() {
+    let api = Fixture::with_apps().await;
+    let set = async |body| api.run(call::set_acme(&from_json(body))).await.0;
+    let directory = "https://127.0.0.1:9/dir";
+    let first = json!({"directory": directory, "email": "you@a.example", "except": ["a.example"], "agree_tos": true});
+    assert_eq!(set(first).await, 200);
+    assert_eq!(set(json!({"except": ["b.example"]})).await, 200);
+    assert_ne!(set(json!({"directory": "https://127.0.0.1:9/other"})).await, 200);
+    let shown = api.ok(crate::fixture::TOKEN, call::show_acme()).await;
+    assert_eq!((shown.directory.as_deref(), shown.email.as_deref()), (Some(directory), Some("you@a.example")));
+    assert_eq!(shown.except, ["a.example", "b.example"]);
+}
+
+#[tokio::test]
 async fn acme_is_configured_and_no_response_contains_a_key() {
     let api = Fixture::with_apps().await;
     let shown = async || api.run(call::show_acme()).await.1;

@@ -17,7 +17,8 @@ pub struct SetAcme {
     /// Contact address for the certificate authority; may be empty.
     #[serde(default)]
     pub email: String,
-    /// Agreement to the authority's terms of service; must be true.
+    /// Agreement to the authority's terms of service. Without it and `directory`, the present settings stay, and only
+    /// the fields that are given change them; `except` adds to its list.
     #[serde(default)]
     pub agree_tos: bool,
     /// Root certificate of the directory's own HTTPS server, PEM; absent: the roots that the controllers' machines trust.

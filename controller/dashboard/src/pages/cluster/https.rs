@@ -142,7 +142,7 @@ async fn set_acme(form: Submitted) -> Answer<Done> {
     let body = SetAcme {
         directory: form.text("directory"),
         email: form.text("email").unwrap_or_default(),
-        agree_tos: form.is_on("agree_tos"),
+        agree_tos: crate::typed::required("agree_tos", form.is_on("agree_tos").then_some(true))?,
         authority: form.text("root"),
         eab_kid: form.text("eab_kid"),
         eab_hmac: form.text("secret"),

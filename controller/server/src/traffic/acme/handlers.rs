@@ -39,11 +39,17 @@ pub(crate) async fn set(
     key: Key,
     Json(body): Json<SetAcme>,
 ) -> ApiResult<impl IntoResponse> {
-    if !body.agree_tos {
-        return Err(ApiError::invalid(
-            "an authority issues certificates only if its terms of service are accepted: read them, then set agree_tos",
-        ));
-    }
+    let current = cluster.feed.look(|state| Some(state.acme().row()?.settings.clone()));
+    let kept = match (body.agree_tos, current.filter(|_| body.directory.is_none())) {
+        (true, _) => None,
+        (false, Some(current)) => Some(current),
+        (false, None) => {
+            return Err(ApiError::invalid(
+                "an authority issues certificates only if its terms of service are accepted: read them, then set \
+                 agree_tos",
+            ));
+        }
+    };
     let external = match (body.eab_kid, body.eab_hmac) {
         (Some(kid), Some(hmac)) => Some(ExternalAccount { kid, hmac: Secret(hmac) }),
         (None, None) => None,
@@ -58,7 +64,21 @@ pub(crate) async fn set(
         let place = SecretPlace::AcmeExternal { kid: external.kid.clone() };
         external.hmac = cluster.sealing.seal(state.trust(), &place, &external.hmac.0)?;
     }
+    if let Some(kept) = kept {
+        settings = amended(kept, settings);
+    }
     cluster.change(key, command::SetAcme { settings: Some(settings) }).await
+}
+
+/// `kept` with what a request names. Its authority stays, and with it the consent to its terms.
+fn amended(kept: AcmeSettings, named: AcmeSettings) -> AcmeSettings {
+    AcmeSettings {
+        directory: kept.directory,
+        email: if named.email.is_empty() { kept.email } else { named.email },
+        authority: named.authority.or(kept.authority),
+        external: named.external.or(kept.external),
+        except: &kept.except | &named.except,
+    }
 }
 
 pub(crate) async fn end(Context(cluster): Context<Cluster>, key: Key) -> ApiResult<impl IntoResponse> {
