@@ -89,6 +89,7 @@ refuses_private_files() { # RUNTIME COMMAND
     local path private=(backup.sql old/Shop.SQL.gz server.key privkey.pem id_rsa a.sqlite3 store/a.db store/a.db-wal axsql.sql)
     private+=(tls.pem dump.sql.tar.gz x.sql~ service-account.json dump.sql.1 a.sql.orig a.pgdump a.ppk a.jks)
     private+=(wp-config.php~ wp-config.php.save config.inc backup.tar.gz backup-2027-01-06.zip)
+    private+=(wp-config.php.txt wp-config.php_bak wp-config.old site-backup.zip)
     local public=(backup-tool-1.2.tar.gz cert.crt sql.txt a.sql files/a.db)
     for path in "${private[@]}" "${public[@]}"; do printf content | install -D -m 0644 /dev/stdin "$tree/$path"; done
     SERVE_DOWNLOADS='/a.sql /files/' serve "$1" "$2"
