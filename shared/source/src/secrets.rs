@@ -22,6 +22,7 @@ pub fn secret_warning(path: &Path) -> String {
     let instead = if is_env { format!(", and set its values with `pontoon env import {path}`") } else { String::new() };
     format!(
         "warning: {path} looks like a secret and is uploaded with the source, so an app that serves its folder would expose it; \
-         unless the app needs it, add it to .pontoonignore or leave it out of your archive{instead}"
+         unless the app needs it, add it to .pontoonignore, or take it out of the archive if you \
+         deploy one{instead}"
     )
 }

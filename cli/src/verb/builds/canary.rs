@@ -318,7 +318,7 @@ async fn side_release(
         several => {
             let names: Vec<_> = several.iter().map(ToString::to_string).collect();
             Err(anyhow!(
-                "{} of {app} run beside the live release; name one, as in `{command} {}`",
+                "{} of {app} run beside the live release; name one, as in `{command} {} --app {app}`",
                 names.join(" and "),
                 names[0]
             ))

@@ -226,7 +226,7 @@ async fn prune(session: &Session, app: &AppName, snapshots: bool, yes: &YesArg) 
     }
     let changed = session.client.send(call::prune_volumes(app, &Prune { snapshots })).await?;
     output::print(session.format, &changed, |_| {
-        format!("deleting {what}; their space is free after 48 hours in the trash, see `pontoon trash`")
+        format!("deleting {what}; their space is free after 48 hours in the trash, see `pontoon trash list`")
     })?;
     // Only those who may read the whole cluster are told.
     if let Ok(Some(backups)) = session.client.send(call::show_backups()).await

@@ -309,8 +309,9 @@ impl State {
         let is_new = apps.iter().all(|app| self.live_release(app).is_none());
         let Some(name) = volumes.iter().find(|name| !is_new && !self.mounts_volume(app, name)) else { return Ok(()) };
         Err(Rejected::conflict(format!(
-            "the snapshot has the volume {name}, which {app} does not use; add it to [volumes] in its pontoon.toml, at \
-             the path that it had. For loose-files that is /.pontoon/files"
+            "the snapshot has the volume {name}, which {app} does not use. If {app} has written such files too, run \
+             `pontoon volume adopt --app {app}`. Otherwise add it to [volumes] in its pontoon.toml, at the path that \
+             it had. For loose-files that is /.pontoon/files"
         )))
     }
 

@@ -168,8 +168,14 @@ impl State {
         let is_there = |name: &String| {
             leftovers.iter().any(|one| one.delete_at.is_none() && Some(&one.location) == location(name).as_ref())
         };
+        // By its number, since a snapshot of the empty volume will soon be the newest.
+        let snapshots = crate::data::restorable::copies(self, owner).snapshots;
+        let next_step = match snapshots.iter().rfind(|snapshot| !snapshot.is_missing()) {
+            Some(newest) => format!("`pontoon volume restore {} --app {owner}` brings back its data", newest.number),
+            None => "it has no snapshot that can be restored".to_owned(),
+        };
         for (name, _) in row.volumes.extract_if(.., |name, _| !is_there(name)) {
-            notes.push(format!("the files of the volume {name} of {owner} are gone; restore a snapshot"));
+            notes.push(format!("the files of the volume {name} of {owner} are gone; {next_step}"));
         }
         if row.volumes.is_empty() {
             return Ok(());

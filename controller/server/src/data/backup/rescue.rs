@@ -52,7 +52,10 @@ pub enum RescueError {
     Target(#[from] TargetError),
     #[error(transparent)]
     Restore(#[from] BackupError),
-    #[error("the passphrase does not open {0}: it is wrong, or belongs to another cluster")]
+    #[error(
+        "the passphrase does not open {0}: it is wrong, belongs to another cluster, or is from before backups were \
+         turned off. Use the newest kit of this cluster"
+    )]
     Passphrase(String),
     #[error("{why}. {next_step}")]
     Damaged { why: String, next_step: String },

@@ -52,9 +52,10 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
             finding(Code::LocalUrl, "", format!("its first page leads to {url}, which visitors cannot reach"), fix)
         }
         Symptom::FileExposed { path } => {
-            let fix = "Move the file out of the folder that is served, or name it in .pontoonignore if the app does \
-                       not need it. A PHP app can also refuse it in .htaccess. Change any password that it has. List \
-                       what is meant as a download in the variable SERVE_DOWNLOADS";
+            let fix = "Move the file out of the folder that is served. If the app does not need it, name it in \
+                       .pontoonignore, or take it out of the archive if you deploy one. A PHP app can also refuse it \
+                       in .htaccess. Change any password that it has. List what is meant as a download in the \
+                       variable SERVE_DOWNLOADS";
             finding(Code::FileExposed, path, format!("every visitor can download {path}"), fix.into())
         }
         Symptom::LocalDatabase { port } => databases::on_localhost(case, *port)?,

@@ -219,7 +219,8 @@ fn refused(problem: &Problem) -> String {
         "this authority requires an account with it: create one there, and pass its EAB key id and HMAC key to `pontoon acme set \
          --eab-kid … --eab-hmac …`"
     } else if is(problem, "rejectedIdentifier") {
-        "the authority refuses to issue a certificate for this name; exclude it (`pontoon acme set --except HOST`), or upload a certificate"
+        "the authority refuses to issue a certificate for this name; exclude it (`pontoon acme set --except HOST`), \
+         or upload a certificate"
     } else if is(problem, "invalidContact") || is(problem, "unsupportedContact") {
         "the authority does not accept the e-mail address; set another with `pontoon acme set --email ADDRESS`"
     } else if is(problem, "userActionRequired") {
