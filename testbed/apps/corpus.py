@@ -131,6 +131,8 @@ ROWS = [
             Run(
                 NODE, "npx @nestjs/cli@12.0.15 new notes --directory . -p npm --no-observe --skip-{install,git,skills}"
             ),
+            # No build runs the linter, and the newest versions of its two packages do not always fit each other.
+            Run(NODE, "npm pkg delete devDependencies.oxlint devDependencies.oxlint-tsgolint"),
             Replace("tsconfig.json", '"compilerOptions": {', '"compilerOptions": { "allowJs": true,'),
             Copy("nest"),
             Copy("shared/node", "src"),
