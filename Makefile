@@ -62,14 +62,12 @@ agent-tests: test-binaries
 		grep -o '"executable":"[^"]*' | cut -d'"' -f4)" $(target)/debug/agent-tests
 
 # Needs the repository's history. It shares the compiled dependencies; the wrapper makes cargo keep its own crates apart from ours.
-FROM ?= 0.3
-commit_of_0.2 := 1291371d
-commit_of_0.3 := 83b32897
+FROM ?= 1.1
 commit_of_1.0 := 9fcff054
 commit_of_1.1 := a4ae9b20
 released_binaries := $(or $(XDG_CACHE_HOME),$(or $(HOME),/root)/.cache)/pontoon-released
-released: $(addprefix $(released_binaries)/,$(commit_of_$(FROM))) ## an earlier version's binary: FROM=0.2, 0.3, 1.0 or 1.1
-	@test -n "$<" || { echo "FROM must be 0.2, 0.3, 1.0 or 1.1, not '$(FROM)'" >&2; exit 2; }
+released: $(addprefix $(released_binaries)/,$(commit_of_$(FROM))) ## an earlier version's binary: FROM=1.0 or 1.1
+	@test -n "$<" || { echo "FROM must be 1.0 or 1.1, not '$(FROM)'" >&2; exit 2; }
 	install -D $< $(target)/debug/pontoon-$(FROM)
 
 # Built once for each commit.

@@ -61,7 +61,7 @@ def cluster(program: str, runtime: str) -> Iterator[Cluster]:
 def third_host(demo: Cluster) -> Iterator[None]:
     """`pontoon dev` has two, and a replicated database needs three."""
     token, folder = json.loads(demo.run("token create --role agent -o json"))["token"], Path(demo.home, "north")
-    address = json.loads(demo.run("controllers -o json"))[0]["grpc"]
+    address = json.loads(demo.run("controller list -o json"))[0]["grpc"]
     demo.run(f"agent join {address} --token {token} --name host-north --site dev.north --data-dir {folder} --ports 31000-31500")
     config = folder / "config.toml"
     config.write_text("stop_servos_on_exit = true\n" + re.sub("stop_servos_on_exit.*", "", config.read_text()))
@@ -83,13 +83,13 @@ def fill(demo: Cluster) -> None:
         demo.run(f"app create {app}")
         demo.run(f"deploy examples/{example} --app {app}")
         demo.run(f"scale {servos} --app {app}")
-    Path(demo.home, "backups").mkdir()
+    Path(demo.home, "backup").mkdir()
     for line in [
-        "service create postgres shop-db --replicas 3 --attach shop",
-        "service create valkey cache --attach api",
+        "db create postgres shop-db --replicas 3 --attach shop",
+        "db create valkey cache --attach api",
         "domain add www.store.localhost --app shop",
         "cron set tidy-up '0 3 * * *' 'echo tidied' --app shop",
-        f"backups set {demo.home}/backups",
+        f"backup set {demo.home}/backups",
     ]:
         demo.run(line)
 

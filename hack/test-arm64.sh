@@ -141,9 +141,9 @@ main() {
 
     must on 'dpkg --install pontoon.deb && docker import image.tar debian:bookworm-slim'
     must on pontoon setup --base-domain pi.test --advertise 10.0.2.15
-    must on pontoon machines
+    must on pontoon machine list
     for role in controller agent balancer; do said "^$role +pi "; done
-    must on pontoon hosts --output json
+    must on pontoon host list --output json
     said '"architecture": *"arm64"'
     say "all three roles are up"
 

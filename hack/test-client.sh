@@ -10,7 +10,7 @@ trap 'make program' EXIT
 cargo build "${client[@]}"
 for line in dev 'agent --config a.toml' 'controller --config c.toml' 'controller --config c.toml remove a' \
     'controller init --name a' 'controller admin-token' 'balancer --config b.toml' 'balancer join a' \
-    'backup restore a' 'restore a' setup 'image build' 'images build --force'; do
+    'backup restore a' setup 'image build' 'image build --force'; do
     read -ra words <<<"$line"
     if said=$(cargo run --quiet "${client[@]}" -- "${words[@]}" 2>&1) || [[ $said != *'only the client'* ]]; then
         echo "FAILED pontoon $line: $said" >&2

@@ -29,7 +29,7 @@ readonly -a nightly=(
     # They test our checks, or the lab itself.
     torture::each_check lab simulation::tests::planted replication::asynchronous replication::forcing
     # They need other engines, Ansible, a gigabyte, or one more build of Pontoon.
-    engines servers::nightly released::from_0_2 released::from_0_3 released::from_1_0 nat::a_released upgrade
+    engines servers::nightly released::from_1_0 upgrade
     # They need the machine to themselves.
     dashboard faults
     # More cases of features that `make verify` tests too, for which its 150 minutes have no room.

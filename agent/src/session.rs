@@ -14,7 +14,7 @@ use pontoon_model::{
 };
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, BuildReport, Heartbeat, HostUsage, KnownControllers, Purpose,
-    TunnelRequest, legacy, session,
+    TunnelRequest, session,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
@@ -169,8 +169,7 @@ impl Session {
             level: pontoon_model::NEWEST_LEVEL,
             ..HostFacts::default()
         };
-        let (mut request, opening) = session::request(receiver);
-        legacy::agent_hello_to_headers(&hello, request.metadata_mut());
+        let (request, opening) = session::request(receiver);
         if sender.send(AgentMessage::Hello(hello)).await.is_err() {
             return "the stream closed immediately".into();
         }
@@ -179,7 +178,9 @@ impl Session {
             Ok(Err(status)) => return status.message().into(),
             Err(_) => return format!("no answer within {} s", OPEN_TIMEOUT.as_secs()).into(),
         };
-        opening.answered(directives.metadata());
+        if let Err(refusal) = opening.answered(directives.metadata()) {
+            return refusal.message().into();
+        }
         tracing::info!(controller = %address, "session opened");
         let mut open = Open {
             session: self,
@@ -189,9 +190,6 @@ impl Session {
             sequence: 0,
             log_streams: HashMap::new(),
             terminals,
-            reads_open_ports: legacy::reads(directives.metadata(), legacy::SOURCES),
-            reads_facts: legacy::reads(directives.metadata(), legacy::FACTS),
-            reads_usage: legacy::reads(directives.metadata(), legacy::USAGE),
         };
         tokio::select! {
             ended = open.run(directives.into_inner()) => ended,
@@ -218,12 +216,6 @@ struct Open<'a> {
     sequence: u64,
     log_streams: HashMap<u64, AbortHandle>,
     terminals: &'a Terminals,
-    /// Whether the controller can decode reports of the firewall.
-    reads_open_ports: bool,
-    /// Whether it can decode more about builds than their outcome.
-    reads_facts: bool,
-    /// Whether it can decode what the host uses.
-    reads_usage: bool,
 }
 
 impl Drop for Open<'_> {
@@ -253,11 +245,11 @@ impl Open<'_> {
                     }
                     Err(_) => return "the agent is stopping".into(),
                 },
-                Ok(()) = firewall.changed(), if self.reads_open_ports => {
+                Ok(()) = firewall.changed() => {
                     let report = firewall.borrow_and_update().clone();
                     self.send(report.into_iter().collect()).await
                 }
-                Ok(()) = usage.changed(), if self.reads_usage => {
+                Ok(()) = usage.changed() => {
                     let usage = usage.borrow_and_update().clone();
                     self.send(vec![AgentMessage::Usage { usage }]).await
                 }
@@ -324,13 +316,8 @@ impl Open<'_> {
             if let Some(outcome) = outcome.clone().filter(|_| !self.reported.builds.contains(build)) {
                 self.reported.builds.push(*build);
                 let report = BuildReport { build: *build, outcome };
-                messages.push(match self.reads_facts {
-                    true => {
-                        let facts = build_log::read_facts(&self.session.logs.builds, *build);
-                        AgentMessage::BuildEnded { report, facts }
-                    }
-                    false => AgentMessage::Build(report),
-                });
+                let facts = build_log::read_facts(&self.session.logs.builds, *build);
+                messages.push(AgentMessage::BuildEnded { report, facts });
             }
         }
         messages
@@ -344,10 +331,6 @@ impl Open<'_> {
                 if is_former(assignment.generation, known) {
                     return Some(outdated_cluster(assignment.generation, known));
                 }
-                let assignment = match assignment.received() {
-                    Ok(assignment) => assignment,
-                    Err(error) => return Some(format!("{error}; the previous assignment stays in effect")),
-                };
                 let runtimes = assignment.servos.iter().map(ServoSpec::runtime).filter(|runtime| !runtime.is_image());
                 self.session.assigned_runtimes.send_replace(Some(runtimes.collect()));
                 self.session.assigned_tags.send_replace(image_tags::of(&assignment));

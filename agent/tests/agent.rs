@@ -232,26 +232,6 @@ async fn a_servo_starts_when_the_one_that_it_replaces_has_ended() {
 }
 
 #[tokio::test]
-async fn instructions_of_a_released_controller_are_followed_and_an_unreadable_one_changes_nothing() {
-    let authority = Authority::create().unwrap();
-    let controller = Controller::start_first_release(&authority).await;
-    let scene = Scene::with(authority, controller, "21510-21519");
-    let new = ServoSpec { replaces: Some(ServoId(1)), ..scene.servo(2) };
-    scene.controller.assign(vec![scene.servo(1)], vec![]);
-    scene.controller.until_servo(1, "ready").await;
-    scene.controller.assign(vec![scene.servo(1), new], vec![]);
-    scene.controller.until_servo(2, "prepared").await;
-
-    let mut broken = scene.servo(3);
-    broken.env.insert("PONTOON_VOLUMES".into(), "{\"/data\":".into());
-    let hellos = || scene.controller.heard(|heard| heard.hellos.len());
-    let before = hellos();
-    scene.controller.assign(vec![broken], vec![]);
-    until("two more sessions", || if hellos() >= before + 2 { Ok(()) } else { Err("no hello".into()) }).await;
-    assert_eq!(scene.engine.calls(), ["start s1", "prepare s2"]);
-}
-
-#[tokio::test]
 async fn a_crashed_servo_is_reported_and_started_again() {
     let scene = Scene::new("21030-21039").await;
     scene.controller.assign(vec![scene.servo(1)], vec![]);

@@ -23,8 +23,7 @@ impl Scene {
             return None;
         }
         let authority = Authority::create().unwrap();
-        // The other tests of the agent have a controller of this version.
-        let controller = Controller::start_first_release(&authority).await;
+        let controller = Controller::start(&authority).await;
         let mut host = Host::new(&authority, &[controller.address], RuntimeChoice::Process, ports);
         host.start();
         Some(Self { controller, host })

@@ -11,7 +11,7 @@ use pontoon_model::{BalancerName, Reach, SiteName};
 use pontoon_proto::services::BalancersClient;
 use pontoon_proto::{
     BalancerAck, BalancerDirective, BalancerHello, BalancerMessage, KnownControllers, MAX_MESSAGE_BYTES, PortReport,
-    REPORT_EVERY, SourceReport, legacy, session,
+    REPORT_EVERY, SourceReport, session,
 };
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::sync::watch;
@@ -73,20 +73,6 @@ pub(crate) struct Session {
 struct OpenSession {
     outgoing: mpsc::Sender<BalancerMessage>,
     incoming: Streaming<BalancerDirective>,
-    reads: Reads,
-}
-
-/// Optional messages that the controller understands; earlier versions do not know them.
-#[derive(Clone, Copy)]
-struct Reads {
-    /// Reports on requests.
-    requests: bool,
-    /// Lists of removed servos that still have requests.
-    busy: bool,
-    /// Reports on source addresses.
-    sources: bool,
-    /// Names of sleeping apps that have requests.
-    wake: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -195,24 +181,16 @@ impl Session {
             reach,
             https_port: self.https_port,
         };
-        let (mut request, opening) = session::request(messages);
-        legacy::balancer_hello_to_headers(&hello, request.metadata_mut());
+        let (request, opening) = session::request(messages);
         outgoing.send(BalancerMessage::Hello(hello)).await.map_err(|_| Ended::Closed)?;
         let opened = time::timeout(OPEN_TIMEOUT, client.session(request)).await;
         let opened = opened.map_err(|_| Ended::Slow)??;
-        opening.answered(opened.metadata());
-        let reads = |what| legacy::reads(opened.metadata(), what);
-        let reads = Reads {
-            requests: reads(legacy::REQUESTS),
-            busy: reads(legacy::BUSY),
-            sources: reads(legacy::SOURCES),
-            wake: reads(legacy::WAKE),
-        };
-        Ok(OpenSession { outgoing, incoming: opened.into_inner(), reads })
+        opening.answered(opened.metadata())?;
+        Ok(OpenSession { outgoing, incoming: opened.into_inner() })
     }
 
     async fn run_session(&self, opened: OpenSession) -> Result<std::convert::Infallible, Ended> {
-        let OpenSession { outgoing, mut incoming, reads } = opened;
+        let OpenSession { outgoing, mut incoming } = opened;
         let mut reports = time::interval(REPORT_EVERY);
         reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut tail_ticks = time::interval(TAIL_EVERY);
@@ -236,26 +214,24 @@ impl Session {
                 () = self.progress.changed() => {}
                 // The sender is a field of `self`, so this cannot fail.
                 _ = ports.changed() => {}
-                Ok(()) = sources.changed(), if reads.sources => {}
-                apps = self.table.wanted().next(), if reads.wake => {
+                Ok(()) = sources.changed() => {}
+                apps = self.table.wanted().next() => {
                     outgoing.send(BalancerMessage::Wake { apps }).await.map_err(|_| Ended::Closed)?;
                 }
                 _ = ticks.tick() => {
                     ticks.reset_at(pontoon_kit::next_tick(ACK_INTERVAL).deadline());
                     due = true;
                 }
-                _ = reports.tick(), if reads.requests => self.report(&outgoing),
+                _ = reports.tick() => self.report(&outgoing),
                 _ = tail_ticks.tick(), if self.tails.any() => self.send_tails(&outgoing),
             }
             // In this order: servos removed by this version are then among the busy ones, which must be reported before
             // it is acknowledged.
             let now = self.progress.now();
-            let busy = reads.busy.then(|| self.progress.busy());
-            if busy != last_busy
-                && let Some(busy) = &busy
-            {
+            let busy = self.progress.busy();
+            if last_busy.as_ref() != Some(&busy) {
                 match outgoing.try_send(BalancerMessage::Busy(busy.clone())) {
-                    Ok(()) => last_busy = Some(busy.clone()),
+                    Ok(()) => last_busy = Some(busy),
                     Err(TrySendError::Full(_)) => continue,
                     Err(TrySendError::Closed(_)) => return Err(Ended::Closed),
                 }
@@ -269,8 +245,7 @@ impl Session {
                 }
             }
             let edge = Some(self.table.edge_version());
-            // Only controllers that send edge tables understand this message. If the queue is full, the next round
-            // sends it.
+            // If the queue is full, the next round sends it.
             if gets_edge
                 && edge != last_edge
                 && let Some(version) = edge
@@ -278,14 +253,12 @@ impl Session {
             {
                 last_edge = edge;
             }
-            // Controllers that do not understand this message never name a port.
             let now = Vec::from_iter(self.ports.reports().into_iter().chain(self.names_report.borrow().clone()));
             if now != last_ports && outgoing.try_send(BalancerMessage::Ports(now.clone())).is_ok() {
                 last_ports = now;
             }
             let now = sources.borrow_and_update().clone();
-            if reads.sources
-                && now != last_sources
+            if now != last_sources
                 && let Some(report) = now.clone()
                 && outgoing.try_send(BalancerMessage::Sources(report)).is_ok()
             {

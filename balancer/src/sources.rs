@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use pontoon_kit::{CancellationToken, Credentials, Role, rpc};
 use pontoon_model::MachineRole;
 use pontoon_proto::services::EnrolmentClient;
-use pontoon_proto::{RevokedRequest, SourceReport, legacy};
+use pontoon_proto::{RevokedRequest, SourceReport, headers};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -57,7 +57,7 @@ pub(crate) async fn keep(
 async fn seen_by(credentials: &Credentials, controller: SocketAddr) -> Option<IpAddr> {
     let channel = rpc::channel(controller, Role::Controller, credentials).ok()?;
     let reply = EnrolmentClient::new(channel).revoked(RevokedRequest { role: MachineRole::Balancer }).await.ok()?;
-    reply.metadata().get(legacy::SEEN_AT)?.to_str().ok()?.parse().ok()
+    reply.metadata().get(headers::SEEN_AT)?.to_str().ok()?.parse().ok()
 }
 
 /// Whether connections to other machines can come from this address.

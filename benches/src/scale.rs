@@ -30,7 +30,7 @@ pub(crate) fn run() -> Result<()> {
 }
 
 fn routed(cluster: &Cluster) -> Result<usize> {
-    let routes = cluster.json(&["routes"])?;
+    let routes = cluster.json(&["http", "routes"])?;
     let route = routes.as_array().into_iter().flatten().find(|route| route["app"] == APP).context("no route")?;
     Ok(route["servos"].as_array().map_or(0, Vec::len))
 }

@@ -35,7 +35,7 @@ pub(crate) async fn soon(client: &Client, app: &AppName) -> Findings {
     while let Ok(answer) = timeout_at(deadline, client.send(call::show_findings(app))).await {
         match answer {
             Ok(answer) => found = answer,
-            // Released controllers have none.
+            // The app may be gone.
             Err(error) => return Findings { pending: !error.is_not_found(), ..found },
         }
         if !found.pending || timeout_at(deadline, sleep(POLL)).await.is_err() {

@@ -2,30 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow};
 use pontoon_api::operations::{Operation, OperationStep};
-use pontoon_api::query::{AppQuery, OutputQuery};
+use pontoon_api::query::OutputQuery;
 use pontoon_api::states::{BuildState, OperationState};
-use pontoon_api::{ErrorCode, LogLine, call};
+use pontoon_api::{LogLine, call};
 use pontoon_model::{BuildId, OperationId, ServoId};
 
-use crate::client::{Client, ClientError, released};
+use crate::client::{Client, ClientError};
 use crate::follow::Follower;
 use crate::progress::Progress;
 use crate::{output, wait};
-
-/// The answer to a request that starts an operation. Released controllers refuse most of them, in several ways.
-pub(crate) async fn accepted<T>(client: &Client, answer: Result<T, ClientError>) -> anyhow::Result<T> {
-    if let Err(ClientError::Refused { code: ErrorCode::Invalid | ErrorCode::NotFound, .. }) = &answer
-        && let Err(error) = client.send(call::list_operations(&AppQuery::default())).await
-        && released::lacks_endpoint(&error)
-    {
-        bail!(
-            "the controllers run an older Pontoon, so nothing was changed; upgrade them, or use the CLI of their version"
-        );
-    }
-    Ok(answer?)
-}
 
 pub(crate) fn started(id: Option<OperationId>) -> anyhow::Result<OperationId> {
     id.context("the cluster did not start an operation")

@@ -11,7 +11,7 @@ use pontoon_api::{App, Build, Changed, Deployment, LogLine, Servo, call};
 use pontoon_model::{AppName, DeploymentId, ProcessName, ReleaseNumber};
 
 use crate::args::{Format, WaitArg};
-use crate::client::{Client, ClientError, released};
+use crate::client::{Client, ClientError};
 use crate::error::Interrupted;
 use crate::follow::{FollowError, Follower};
 use crate::progress::Progress;
@@ -221,7 +221,7 @@ async fn what_is_left(client: &Client, name: &AppName) -> Result<String, ClientE
 fn failure(deployment: &Deployment, left: &str, progress: &Progress) -> anyhow::Error {
     last_lines(progress, &deployment.last_lines);
     let reason = deployment.reason.as_deref().unwrap_or("unknown reason");
-    if deployment.superseded || released::was_superseded(deployment) {
+    if deployment.superseded {
         return anyhow!("the deployment of {} was superseded: {reason}", deployment.release);
     }
     anyhow!("the deployment of {} failed{left}: {reason}", deployment.release)

@@ -182,7 +182,7 @@ fn new_tokens_are_printed_alone_and_the_audit_log_names_missing_controllers() {
         serde_json::from_str(&ok(run(&["token", "create", "--scope", "read", "-o", "json"]))).unwrap();
     assert_eq!((&json["token"], &json["id"]), (&"pontoon_abc".into(), &7.into()));
     assert_eq!(
-        ok(run(&["token", "revoke", "t7"])),
+        ok(run(&["token", "remove", "t7"])),
         "token t7 is revoked; this client was using it: log in with another token, using `pontoon login URL`\n"
     );
 
@@ -273,7 +273,7 @@ fn revoking_the_token_in_use_prints_a_warning() {
     let (home, one) = (tempfile::tempdir().unwrap(), Controller::start());
     let variables = [("PONTOON_URL", one.url()), ("PONTOON_TOKEN", "secret".to_owned())];
     let variables: Vec<_> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let revoke = |id: &str| ok(pontoon(home.path(), &["token", "revoke", id], "", &variables));
+    let revoke = |id: &str| ok(pontoon(home.path(), &["token", "remove", id], "", &variables));
     assert_eq!(
         revoke("t7").trim(),
         "token t7 is revoked; this client was using it: log in with another token, using `pontoon login URL`"
@@ -288,15 +288,21 @@ fn files_are_checked_before_the_passphrase_prompt() {
     let variables: Vec<_> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
     fs::write(home.path().join("file"), "").unwrap();
     for (line, sentence) in [
-        (["backup", "none/today.age"], "error: cannot write none/today.age: none does not exist; create it first\n"),
-        (["backup", "file/today.age"], "error: cannot write file/today.age: file is not a folder\n"),
-        (["restore", "none.age"], "error: cannot read none.age\n  because: No such file or directory (os error 2)\n"),
+        (
+            ["backup", "download", "none/today.age"],
+            "error: cannot write none/today.age: none does not exist; create it first\n",
+        ),
+        (["backup", "download", "file/today.age"], "error: cannot write file/today.age: file is not a folder\n"),
+        (
+            ["backup", "restore", "none.age"],
+            "error: cannot read none.age\n  because: No such file or directory (os error 2)\n",
+        ),
     ] {
         assert_eq!(failed(pontoon(home.path(), &line, "", &variables), 1), sentence);
     }
-    let output = failed(pontoon(home.path(), &["backup", "-", "-o", "json"], "", &variables), 2);
+    let output = failed(pontoon(home.path(), &["backup", "download", "-", "-o", "json"], "", &variables), 2);
     assert!(output.contains("leave out -o json") && !home.path().join("-").exists(), "{output}");
-    let output = failed(pontoon(home.path(), &["restore", "-"], "no backup", &variables), 2);
+    let output = failed(pontoon(home.path(), &["backup", "restore", "-"], "no backup", &variables), 2);
     assert!(output.contains("--passphrase-file"), "{output}");
 }
 
@@ -316,6 +322,6 @@ fn backups_are_not_written_to_or_read_from_a_terminal() {
         command.stdin(input).stdout(output).stderr(Stdio::piped());
         failed(command.spawn().unwrap().wait_with_output().unwrap(), 2)
     };
-    assert!(run(&["backup", "-"]).contains("a backup is binary data"));
-    assert!(run(&["restore", "-", "--data-dir", "new"]).contains("a backup is binary data"));
+    assert!(run(&["backup", "download", "-"]).contains("a backup is binary data"));
+    assert!(run(&["backup", "restore", "-", "--data-dir", "new"]).contains("a backup is binary data"));
 }

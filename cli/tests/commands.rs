@@ -427,14 +427,14 @@ fn labels_are_changed_as_in_kubectl_and_listed() {
         ("PATCH /v1/apps/guestbook/labels", vec![(200, r#"{"index": 9, "release": null, "deployment": null}"#.into())]),
         ("GET /v1/apps/guestbook/labels", vec![(200, r#"{"note": "a=b", "team": "blue"}"#.into())]),
     ]));
-    let changed = controller.pontoon(folder.path(), &["label", "guestbook", "team=blue", "note=a=b", "old-"]);
+    let changed = controller.pontoon(folder.path(), &["app", "label", "guestbook", "team=blue", "note=a=b", "old-"]);
     assert_ended(&changed, 0);
     let sent: serde_json::Value = serde_json::from_str(&controller.body_of("PATCH /v1/apps/guestbook/labels")).unwrap();
     assert_eq!(sent, serde_json::json!({ "set": { "team": "blue", "note": "a=b" }, "unset": ["old"] }));
-    let listed = controller.pontoon(folder.path(), &["label", "guestbook"]);
+    let listed = controller.pontoon(folder.path(), &["app", "label", "guestbook"]);
     assert_ended(&listed, 0);
     assert!(text(&listed.stdout).contains("team    blue"), "{}", text(&listed.stdout));
-    let both = controller.pontoon(folder.path(), &["label", "guestbook", "team=blue", "team-"]);
+    let both = controller.pontoon(folder.path(), &["app", "label", "guestbook", "team=blue", "team-"]);
     assert_ended(&both, 2);
     assert!(text(&both.stderr).contains("label team is both"), "{}", text(&both.stderr));
 }
@@ -471,19 +471,19 @@ fn usage_errors_exit_with_2_and_a_hint() {
     for (args, part) in [
         (&["ps"][..], "--app NAME"),
         (&["deploy"], "--app NAME"),
-        (&["app", "destroy", "guestbook", "--app", "other"], "name different apps"),
+        (&["app", "remove", "guestbook", "--app", "other"], "name different apps"),
         (&["scale", "many", "--app", "guestbook"], "not a number"),
         (&["frobnicate"], "Usage"),
         (&["scale", "web=1", "worker=1", "web=2", "-a", "x"], "web is given twice"),
         (&["scale", "1", "web=2", "-a", "x"], "web is given twice"),
         (&["scale", "1", "--site", "a.b=1", "--site", "a.b=2", "-a", "x"], "a.b is given twice"),
         (&["env", "set", "A=1", "A=2", "-a", "x"], "A is given twice"),
-        (&["label", "x", "a=1", "a=2"], "a is given twice"),
+        (&["app", "label", "x", "a=1", "a=2"], "a is given twice"),
         (&["http", "set", "x", "hold=1s", "hold=2s"], "hold is given twice"),
         (&["run", "-a", "x", "--", ""], "no command"),
         (&["cert", "remove", ""], "FINGERPRINT"),
         (&["audit", "-n", "0"], "1..=1000"),
-        (&["images", "build", "--runtime", "cobol"], "valid runtimes: procfile"),
+        (&["image", "build", "--runtime", "cobol"], "valid runtimes: procfile"),
         (&["deploy", "--preview", "--servos", "0"], "1.."),
         (&["login", "http://"], "is not a URL"),
         (&["login", "http://a b"], "is not a URL"),
@@ -514,11 +514,11 @@ fn destroy_needs_yes_or_a_terminal() {
         ("DELETE /v1/apps/guestbook", vec![(200, CHANGED.to_owned())]),
     ]);
     let controller = Controller::start(script);
-    let refused = controller.pontoon(Path::new("/"), &["app", "destroy", "guestbook"]);
+    let refused = controller.pontoon(Path::new("/"), &["app", "remove", "guestbook"]);
     assert_ended(&refused, 2);
     assert!(text(&refused.stderr).contains("--yes"));
     assert_eq!(controller.requests(), ["GET /v1/apps/guestbook/findings", "GET /v1/apps/guestbook"]);
-    assert_ended(&controller.pontoon(Path::new("/"), &["app", "destroy", "guestbook", "--yes"]), 0);
+    assert_ended(&controller.pontoon(Path::new("/"), &["app", "remove", "guestbook", "--yes"]), 0);
 }
 
 #[test]

@@ -118,7 +118,7 @@ fn the_last_line_of_images_build_has_the_cause_because_agents_report_only_that()
         fs::set_permissions(folder.path().join(name), fs::Permissions::from_mode(0o755)).unwrap();
     }
     let mut command = Command::new(env!("CARGO_BIN_EXE_pontoon"));
-    command.args(["images", "build", "--runtime", "procfile"]).env_remove("DOCKER");
+    command.args(["image", "build", "--runtime", "procfile"]).env_remove("DOCKER");
     command.env("PATH", format!("{}:/usr/bin:/bin", folder.path().display()));
     let output = command.env("PONTOON_DEBIAN_MIRROR", "file:///nowhere").output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -137,7 +137,7 @@ fn the_agents_unit_allows_what_debootstrap_needs() {
 
 fn assert_images_build_says(folder: &Path, docker: &Path, advice: &str) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_pontoon"));
-    let output = command.args(["images", "build"]).env("HOME", folder).env("DOCKER", docker).output().unwrap();
+    let output = command.args(["image", "build"]).env("HOME", folder).env("DOCKER", docker).output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{stderr}");
     assert!(stderr.starts_with("images: ") && stderr.contains(advice), "{stderr}");

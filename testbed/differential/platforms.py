@@ -111,7 +111,7 @@ class Pontoon(CommandLine):
             if left := labelled("container", f"pontoon.group=group.{project.name}", "--all"):
                 raise Failure(f"{len(left)} are left")
 
-        self.call(project, "project", "destroy", project.name, "--yes", *options, seconds=DOWN_SECONDS)
+        self.call(project, "project", "remove", project.name, "--yes", *options, seconds=DOWN_SECONDS)
         until(f"the containers of {project.name} to go", DOWN_SECONDS, check_gone)
 
     def containers(self, project: Project) -> list[tuple[str, Container]]:

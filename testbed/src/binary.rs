@@ -19,7 +19,7 @@ pub fn next_level() -> Result<PathBuf> {
     beside("pontoon-next-level", "make next-level")
 }
 
-/// The `pontoon` of an earlier version, such as `0.3`.
+/// The `pontoon` of an earlier version, such as `1.1`.
 pub fn released(version: &str) -> Result<PathBuf> {
     beside(&format!("pontoon-{version}"), &format!("make released FROM={version}"))
 }

@@ -133,11 +133,11 @@ impl Cluster {
     /// A new cluster refuses volumes and services for a moment, until it has risen and its hosts have registered again.
     fn until_newest_level(&self) -> Result<()> {
         until("the newest feature level", PATIENCE, || {
-            let (status, hosts) = (self.json(&["status"])?, self.json(&["hosts"])?);
+            let (status, hosts) = (self.json(&["status"])?, self.json(&["host", "list"])?);
             let newest = match binary::chosen() {
                 // It is an older one when a bench compares two.
                 Some(_) => {
-                    self.json(&["controllers"])?[0]["feature_level"].as_u64().context("no controller's level")?
+                    self.json(&["controller", "list"])?[0]["feature_level"].as_u64().context("no controller's level")?
                 }
                 None => pontoon_model::NEWEST_LEVEL.into(),
             };
@@ -290,7 +290,7 @@ impl Cluster {
 
     /// Waits until every controller has the bundle of every release of `app`.
     pub fn until_bundles_everywhere(&self, app: &str) -> Result<()> {
-        let releases = self.json(&["releases", "--app", app])?;
+        let releases = self.json(&["release", "list", "--app", app])?;
         let digests = releases.as_array().into_iter().flatten().filter_map(|release| release["bundle"].as_str());
         let wanted: BTreeSet<String> = digests.map(str::to_owned).collect();
         ensure!(!wanted.is_empty(), "{app} has no release");

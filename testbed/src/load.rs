@@ -4,13 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
 use crate::http;
-
-const RELAXED_PAUSE: Duration = Duration::from_millis(100);
 
 /// Clients, each on its own thread, that send one request after another.
 pub struct Load {
@@ -21,7 +18,6 @@ pub struct Load {
 #[derive(Default)]
 struct Shared {
     stop: AtomicBool,
-    is_relaxed: AtomicBool,
     sent: AtomicU64,
     failovers: AtomicU64,
 }
@@ -65,12 +61,6 @@ impl Load {
             })
             .collect();
         Self { shared, threads }
-    }
-
-    /// Lets each client pause between its requests. Otherwise they take all the processor time that they can get.
-    pub fn relaxed(self) -> Self {
-        self.shared.is_relaxed.store(true, Ordering::Relaxed);
-        self
     }
 
     /// Number of requests that have succeeded or failed so far.
@@ -121,9 +111,6 @@ fn send(shared: &Shared, urls: &[String], host: &str) -> Tally {
         return tally;
     };
     while !shared.stop.load(Ordering::Relaxed) {
-        if shared.is_relaxed.load(Ordering::Relaxed) {
-            std::thread::sleep(RELAXED_PAUSE);
-        }
         match runtime.block_on(once(&client, urls, host, &shared.failovers)) {
             Ok((status, body)) if status == 200 => {
                 tally.ok += 1;

@@ -17,7 +17,7 @@ impl Cluster {
     /// Starts a controller called `name`, which joins through the existing ones, and waits until it is a voter. From
     /// now on, users' commands go to it too. Returns its index in `controllers`.
     pub fn join(&mut self, name: &str) -> Result<usize> {
-        let listed = self.json(&["controllers"])?;
+        let listed = self.json(&["controller", "list"])?;
         let mut members = String::new();
         for row in listed.as_array().into_iter().flatten() {
             let text = |field: &str| row[field].as_str().with_context(|| format!("{field} in {row}"));
@@ -46,7 +46,7 @@ impl Cluster {
         self.files.controllers.push(RoleFile { name: name.to_owned(), config, data_dir });
         self.files.context.url.push(format!("http://{rest}"));
         until(&format!("{name} to vote"), PATIENCE, || {
-            let listed = self.json(&["controllers"])?;
+            let listed = self.json(&["controller", "list"])?;
             let row = listed.as_array().into_iter().flatten().find(|row| row["name"] == name);
             let row = row.with_context(|| format!("{name} is not in {listed}"))?;
             ensure!((row["role"] == "voter" || row["role"] == "leader") && row["reachable"] == true, "{row}");
@@ -64,7 +64,7 @@ impl Cluster {
             self.controllers[at].exit_code()?.context("it still runs")
         })?;
         ensure!(code == 1, "it ended with {code}");
-        let listed = self.json(&["controllers"])?;
+        let listed = self.json(&["controller", "list"])?;
         ensure!(listed.as_array().into_iter().flatten().all(|row| row["name"] != name.as_str()), "{listed}");
         Ok(self.controllers[at].log_tail())
     }

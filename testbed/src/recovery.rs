@@ -50,7 +50,7 @@ impl Cluster {
         let (port, rest, ip) = (grpc.port().to_string(), rest.port().to_string(), grpc.ip().to_string());
         let data = folder.to_str().context("path")?;
         let own = ["--data-dir", data, "--name", "restored", "--advertise", &ip, "--grpc-port", &port];
-        let args = [&["restore", backup], &own[..], &["--rest-port", &rest, "--plain-http"]].concat();
+        let args = [&["backup", "restore", backup], &own[..], &["--rest-port", &rest, "--plain-http"]].concat();
         let said = self.with_passphrase(&args)?.ok()?;
         ensure!(said.contains("they know"), "{said}");
         let config = folder.join("config.toml");

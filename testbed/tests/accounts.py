@@ -100,7 +100,7 @@ def terminal_and_app(lead: Visitor) -> None:
     pontoon("deploy wiki", LAPTOP)
     assert "may have 1" in pontoon("app create second", LAPTOP, code=1)
     assert "restarted wiki" in pontoon("project env set team GREETING=hello", LAPTOP)
-    for command in ["releases --app wiki", "deployments --app wiki"]:
+    for command in ["release list --app wiki", "deployment list --app wiki"]:
         assert pontoon(command).count("by lead@example.org") == 2
     assert any("lead@example.org" in line and "StartBuild" in line for line in pontoon("audit").splitlines())
     subprocess.run(["git", "init", "--quiet"], check=True)
@@ -108,7 +108,7 @@ def terminal_and_app(lead: Visitor) -> None:
     pontoon("domain add wiki.team.localhost --app wiki", LAPTOP)
     lead.open("/apps/wiki/domains")
     lead.until("wiki.team.localhost automatic")
-    pontoon("access members on --app wiki", LAPTOP)
+    pontoon("http auth members on --app wiki", LAPTOP)
     lead.page.goto(f"http://wiki.localhost:{HTTP}/plain")
     lead.until("hello lead@example.org admin /plain -", reload=True)
     pontoon("project clone team staging")

@@ -34,7 +34,7 @@ fn an_app_gets_servos_as_its_queue_grows_and_sleeps_until_somebody_needs_it() ->
         })?;
     }
     until("three servos", SOON, || cluster.until_routed(APP, 3))?;
-    let log = cluster.json(&["autoscale", "log", "--app", APP])?;
+    let log = cluster.json(&["autoscale", "logs", "--app", APP])?;
     ensure!(log[0]["to"] == 3 && log[0]["text"].as_str().is_some_and(|why| why.contains("queue is 25.0")), "{log}");
 
     cluster.run(&["autoscale", "set", "--max", "3", "--sleep-after", "60s", "--app", APP])?.ok()?;
@@ -60,7 +60,7 @@ fn an_app_gets_servos_as_its_queue_grows_and_sleeps_until_somebody_needs_it() ->
         })
     })?;
     eprintln!("{VISITORS} requests were answered within {:?}", begun.elapsed());
-    let log = cluster.json(&["autoscale", "log", "--app", APP])?;
+    let log = cluster.json(&["autoscale", "logs", "--app", APP])?;
     let starts = log.as_array().into_iter().flatten().filter(|decision| decision["text"] == "a request arrived");
     ensure!(starts.count() == 1, "{log}");
     until("one start", PATIENCE, || cluster.until_routed(APP, 1))

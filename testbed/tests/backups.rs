@@ -43,36 +43,36 @@ fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut store = S3::start(folder.path(), "backups")?;
     cluster.run(&["deploy", app::example(APP).to_str().context("path")?])?.ok()?;
-    let refused = cluster.run(&["backups", "now"])?.failed(1)?;
+    let refused = cluster.run(&["backup", "create"])?.failed(1)?;
     ensure!(refused.contains("pontoon backup set"), "{refused}");
     for (url, why) in [("s3://other/home", "bucket"), ("/not/there", "there is no folder /not/there")] {
-        let (code, said) = run(&cluster, &store, "", &["backups", "set", url])?;
+        let (code, said) = run(&cluster, &store, "", &["backup", "set", url])?;
         ensure!(code == 1 && said.contains(why), "{code}: {said}");
     }
-    let without_scheme = ["backups", "set", "s3://backups/home", "--endpoint", &store.address.to_string()];
+    let without_scheme = ["backup", "set", "s3://backups/home", "--endpoint", &store.address.to_string()];
     let (code, said) = run(&cluster, &store, "", &without_scheme)?;
     ensure!(code == 1 && said.contains("is not a valid URL"), "{code}: {said}");
-    ensure!(cluster.json(&["backups", "show"])?.is_null(), "nothing was changed");
+    ensure!(cluster.json(&["backup", "show"])?.is_null(), "nothing was changed");
 
-    let (code, said) = run(&cluster, &store, "", &["backups", "set", "s3://backups/home", "--bundles", "-o", "json"])?;
+    let (code, said) = run(&cluster, &store, "", &["backup", "set", "s3://backups/home", "--bundles", "-o", "json"])?;
     ensure!(code == 0, "{said}");
     let set: serde_json::Value = serde_json::from_str(&said)?;
     let passphrase = set["passphrase"].as_str().context("a passphrase")?;
-    let stored = cluster.json(&["backups", "now"])?;
-    let listed = cluster.json(&["backups", "list"])?;
+    let stored = cluster.json(&["backup", "create"])?;
+    let listed = cluster.json(&["backup", "list"])?;
     let is_listed = listed.as_array().is_some_and(|all| all.iter().any(|one| one["name"] == stored["name"]));
     ensure!(is_listed, "{stored} is in {listed}");
 
     store.kill()?;
-    let failed = cluster.run(&["backups", "now"])?.failed(1)?;
+    let failed = cluster.run(&["backup", "create"])?.failed(1)?;
     ensure!(failed.contains("s3://backups/home") && failed.contains("tries again"), "{failed}");
     store.restart("backups")?;
-    cluster.json(&["backups", "now"])?;
+    cluster.json(&["backup", "create"])?;
 
     let restore = |place: &str, from: &str, passphrase: &str| {
         let to = folder.path().join(place);
         let to = to.to_str().context("path")?;
-        run(&cluster, &store, passphrase, &["restore", from, "--data-dir", to])
+        run(&cluster, &store, passphrase, &["backup", "restore", from, "--data-dir", to])
     };
     let (code, said) = restore("wrong", "s3://backups/home", "another passphrase")?;
     ensure!(code == 1 && said.contains("the passphrase is wrong"), "{code}: {said}");
@@ -83,25 +83,25 @@ fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
     let disk = folder.path().join("disk");
     fs::create_dir(&disk)?;
     let disk = disk.to_str().context("path")?;
-    let again = cluster.json(&["backups", "set", disk])?;
+    let again = cluster.json(&["backup", "set", disk])?;
     ensure!(again == set, "{again}");
-    cluster.json(&["backups", "now"])?;
+    cluster.json(&["backup", "create"])?;
     let (code, said) = restore("folder", disk, passphrase)?;
     ensure!(code == 0 && said.contains("with 1 app,"), "{code}: {said}");
     temporary_keys_and_a_bucket_with_versioning(&cluster, &store, passphrase)?;
-    cluster.run(&["backups", "off"])?.ok()?;
-    ensure!(cluster.json(&["backups", "show"])?.is_null(), "it is off");
+    cluster.run(&["backup", "off"])?.ok()?;
+    ensure!(cluster.json(&["backup", "show"])?.is_null(), "it is off");
 
     // The folder still has the bundles, encrypted with the former passphrase.
     let stored = fs::read_dir(latest_bundles(disk)?)?.flatten().map(|file| file.path());
     let former = stored.map(|path| Ok((fs::read(&path)?, path))).collect::<Result<Vec<_>>>()?;
-    let anew = cluster.json(&["backups", "set", disk])?;
+    let anew = cluster.json(&["backup", "set", disk])?;
     let renewed = anew["passphrase"].as_str().filter(|new| *new != passphrase).context("a new passphrase")?;
     let (code, said) = restore("renewed", disk, renewed)?;
     ensure!(code == 0 && said.contains("2 bundles here"), "{code}: {said}");
 
     // As version 1.1 has left them.
-    cluster.run(&["backups", "off", "--force"])?.ok()?;
+    cluster.run(&["backup", "off", "--force"])?.ok()?;
     former.iter().try_for_each(|(content, path)| fs::write(path, content))?;
     let (code, said) = restore("without-builds", disk, renewed)?;
     ensure!(code == 0 && said.contains("with 1 app,") && !said.contains("2 bundles here"), "{code}: {said}");
@@ -116,15 +116,15 @@ fn latest_bundles(target: &str) -> Result<std::path::PathBuf> {
 fn temporary_keys_and_a_bucket_with_versioning(cluster: &Cluster, store: &S3, passphrase: &str) -> Result<()> {
     store.enable_versioning("backups")?;
     let keys = store.require_temporary_keys()?;
-    let set = ["backups", "set", "s3://backups/home"];
+    let set = ["backup", "set", "s3://backups/home"];
     let (code, said) = run_with(&keys[..2], cluster, store, "", &set)?;
     ensure!(code == 1 && said.contains("Nothing was changed"), "without the session token: {code}: {said}");
     let (code, said) = run_with(&keys, cluster, store, "", &set)?;
     ensure!(code == 0 && said.contains("keys are temporary") && said.contains("has versioning"), "{code}: {said}");
-    cluster.json(&["backups", "now"])?;
+    cluster.json(&["backup", "create"])?;
     let folder = tempfile::tempdir()?;
     let to = folder.path().join("restored");
-    let restore = ["restore", "s3://backups/home", "--data-dir", to.to_str().context("path")?];
+    let restore = ["backup", "restore", "s3://backups/home", "--data-dir", to.to_str().context("path")?];
     let (code, said) = run_with(&keys, cluster, store, passphrase, &restore)?;
     ensure!(code == 0 && said.contains("with 1 app,"), "{code}: {said}");
     Ok(())
@@ -209,15 +209,15 @@ fn a_copy_for_a_drill_leaves_the_backups_of_the_real_cluster_alone() -> Result<(
     let path = |name: &str| folder.path().join(name).display().to_string();
     fs::create_dir(path("target"))?;
     let passphrase =
-        cluster.json(&["backups", "set", &path("target")])?["passphrase"].as_str().context("a passphrase")?.to_owned();
-    cluster.json(&["backups", "now"])?;
+        cluster.json(&["backup", "set", &path("target")])?["passphrase"].as_str().context("a passphrase")?.to_owned();
+    cluster.json(&["backup", "create"])?;
     let said = |command: &mut Command| run_with_passphrase(command, &passphrase).map(|(code, text)| (code == 0, text));
     let ports: Vec<_> = free_ports(2)?.iter().map(|address| address.port().to_string()).collect();
     let restore = |name: &str, more: &[&str]| {
         let listen = ["--advertise", "127.0.0.1", "--rest-port", &ports[0], "--grpc-port", &ports[1], "--plain-http"];
         said(
             cluster
-                .command(&["restore", &path("target"), "--name", name, "--data-dir", &path(name)])?
+                .command(&["backup", "restore", &path("target"), "--name", name, "--data-dir", &path(name)])?
                 .args(listen)
                 .args(more),
         )
@@ -230,20 +230,21 @@ fn a_copy_for_a_drill_leaves_the_backups_of_the_real_cluster_alone() -> Result<(
     let _drill =
         Process::start("drill", &["controller", "--config", &path("drill/config.toml")], path("drill.log").into())?;
     cluster.run(&["app", "create", "real"])?.ok()?;
-    cluster.json(&["backups", "now"])?;
-    let before = cluster.json(&["backups", "list"])?;
-    for args in [&["app", "create", "first-in-drill"][..], &["app", "create", "second-in-drill"], &["backups", "now"]] {
+    cluster.json(&["backup", "create"])?;
+    let before = cluster.json(&["backup", "list"])?;
+    for args in [&["app", "create", "first-in-drill"][..], &["app", "create", "second-in-drill"], &["backup", "create"]]
+    {
         until("the copy to answer", PATIENCE, || {
             in_drill(args).and_then(|(done, text)| done.then_some(()).context(text))
         })?;
     }
-    let after = cluster.json(&["backups", "list"])?;
+    let after = cluster.json(&["backup", "list"])?;
     ensure!(after.as_array().map(Vec::len) == before.as_array().map(Vec::len), "{before} has become {after}");
 
-    let found = cluster.run(&["backups", "check"])?.failed(1)?;
+    let found = cluster.run(&["backup", "check"])?.failed(1)?;
     ensure!(found.contains("another cluster writes to the backup target"), "{found}");
     cluster.until_problem("another cluster writes to the backup target")?;
-    let (taken, text) = in_drill(&["backups", "take-over", "--yes"])?;
+    let (taken, text) = in_drill(&["backup", "take-over", "--yes"])?;
     ensure!(!taken && text.contains("--force"), "{text}");
     let (restored, text) = restore("new", &[])?;
     ensure!(!restored && text.contains("--writer original") && text.contains("--writer restored-"), "{text}");
@@ -264,7 +265,7 @@ fn the_latest_state_does_not_wait_for_a_slow_bundle() -> Result<()> {
     let (_, said) = run(&cluster, &store, "", &["backup", "set", url, &endpoint, "-o", "json"])?;
     let set: serde_json::Value = serde_json::from_str(&said).context(said)?;
     let passphrase = set["passphrase"].as_str().context("a passphrase")?;
-    cluster.json(&["backup", "now"])?;
+    cluster.json(&["backup", "create"])?;
 
     // The bundle takes 200 s.
     line.change(|link| link.to_target.bytes_per_second = Some(10_000));
@@ -272,7 +273,7 @@ fn the_latest_state_does_not_wait_for_a_slow_bundle() -> Result<()> {
     fs::write(source.join("ballast"), Vec::<u8>::from_iter(rand::random_iter().take(2_000_000)))?;
     cluster.run(&["deploy", source.to_str().context("path")?])?.ok()?;
     until_a_new_app_is_restored(&cluster, |to| {
-        Ok(run(&cluster, &store, passphrase, &["restore", url, "--data-dir", to])?.1)
+        Ok(run(&cluster, &store, passphrase, &["backup", "restore", url, "--data-dir", to])?.1)
     })
 }
 
@@ -294,7 +295,7 @@ fn the_latest_state_does_not_wait_for_a_damaged_bundle() -> Result<()> {
     cluster.blob_paths().iter().try_for_each(|path| fs::write(path, "damaged"))?;
     fs::remove_dir_all(format!("{latest}/bundles"))?;
     until_a_new_app_is_restored(&cluster, |to| {
-        Ok(run_with_passphrase(&mut cluster.command(&["restore", url, "--data-dir", to])?, passphrase)?.1)
+        Ok(run_with_passphrase(&mut cluster.command(&["backup", "restore", url, "--data-dir", to])?, passphrase)?.1)
     })?;
     until("the third failure", 2 * PATIENCE, || cluster.until_problem("is damaged on the leader"))
 }

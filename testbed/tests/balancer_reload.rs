@@ -125,15 +125,15 @@ fn a_balancer_is_renewed_under_load_without_a_refused_connection() -> Result<()>
 /// Checks the figures about the current requests.
 fn figures(cluster: &Cluster) -> Result<()> {
     until("the requests to be counted", PATIENCE, || {
-        let requests = cluster.json(&["requests", APP])?;
+        let requests = cluster.json(&["http", "stats", APP])?;
         let window = &requests["windows"][1];
         let counted = window["rate"].as_f64() > Some(1.0) && window["p50_ms"].as_f64() > Some(0.0);
         ensure!(counted && window["statuses"]["5xx"] == 0 && requests["complete"] == true, "{requests}");
-        let routes = cluster.json(&["routes"])?;
+        let routes = cluster.json(&["http", "routes"])?;
         ensure!(routes[0]["rate"].as_f64() > Some(1.0) && routes[0]["servos"][0]["ejected_by"] == 0, "{routes}");
         Ok(())
     })?;
-    let mut tail = cluster.command(&["tail-requests", APP, "--status", "2xx", "-o", "json"])?;
+    let mut tail = cluster.command(&["http", "tail", APP, "--status", "2xx", "-o", "json"])?;
     let mut tail = tail.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let line = BufReader::new(tail.stdout.take().context("its output")?).lines().next();
     tail.kill()?;

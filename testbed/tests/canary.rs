@@ -84,7 +84,7 @@ fn a_canary_gets_its_share_and_goes_live_and_a_preview_is_reached_by_its_own_nam
         ensure!(counts.get("v2").is_some_and(|canary| *canary > 35), "{counts:?}");
         Ok(())
     })?;
-    let promoted = cluster.run(&["canary", "promote", "--app", "colors"])?.ok()?;
+    let promoted = cluster.run(&["promote", "--app", "colors"])?.ok()?;
     ensure!(promoted.contains("v2 is live"), "{promoted}");
     // `promote` has returned, so every balancer has the switch.
     let counts = tally(&cluster, 50)?;

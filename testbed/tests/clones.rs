@@ -16,10 +16,10 @@ fn a_clone_is_refused_even_while_its_host_is_down_and_a_move_works() -> Result<(
     cluster.run(&["deploy", app::example(APP).to_str().context("path")?])?.ok()?;
     cluster.run(&["scale", "2", "--app", APP])?.ok()?;
     cluster.until_routed(APP, 2)?;
-    let servos = |cluster: &Cluster| cluster.json(&["routes"]);
+    let servos = |cluster: &Cluster| cluster.json(&["http", "routes"]);
     let east = |cluster: &Cluster, state: &str| {
         until(&format!("host-east to be {state}"), PATIENCE, || {
-            let hosts = cluster.json(&["hosts"])?;
+            let hosts = cluster.json(&["host", "list"])?;
             ensure!(hosts[0]["name"] == "host-east" && hosts[0]["state"] == state, "{hosts}");
             Ok(())
         })

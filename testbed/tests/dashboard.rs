@@ -132,11 +132,11 @@ fn databases_of_a_lost_host_come_back_in_a_browser_with_their_last_writes() -> R
     let Some(python) = driver_or_skip(what).filter(|_| skip::root_or_skip(what)) else { return Ok(()) };
     let (mut cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
     let source = folder.path().join("none");
-    let sql = |cluster: &Cluster, name, query| cluster.run(&["service", "connect", name, "--", "-Atc", query])?.ok();
-    let host = cluster.json(&["hosts"])?[0]["name"].as_str().context("a host")?.to_owned();
+    let sql = |cluster: &Cluster, name, query| cluster.run(&["db", "connect", name, "--", "-Atc", query])?.ok();
+    let host = cluster.json(&["host", "list"])?[0]["name"].as_str().context("a host")?.to_owned();
     for name in ["single", "paired"] {
-        cluster.run(&["service", "create", "postgres", name, "--host", &host])?.ok()?;
-        cluster.run(&["service", "backup", name])?.ok()?;
+        cluster.run(&["db", "create", "postgres", name, "--host", &host])?.ok()?;
+        cluster.run(&["db", "backup", name])?.ok()?;
         sql(&cluster, name, "CREATE TABLE kept AS SELECT 42")?;
     }
     let written = pontoon_kit::clock::unix_millis();
@@ -150,7 +150,7 @@ fn databases_of_a_lost_host_come_back_in_a_browser_with_their_last_writes() -> R
         );
         Ok(())
     })?;
-    cluster.run(&["service", "create", "valkey", "bare", "--host", &host])?.ok()?;
+    cluster.run(&["db", "create", "valkey", "bare", "--host", &host])?.ok()?;
     crate::services::lose_host_of(&mut cluster, "single")?;
     run(&python, &cluster, &source, "lost-host")?;
     for name in ["single", "paired-standby"] {

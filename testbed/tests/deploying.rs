@@ -46,7 +46,7 @@ fn guestbook_is_deployed_changed_and_deployed_again_without_a_failed_request() -
     cluster.until_containers(2)?;
     let tally = load.stop_without_failure()?;
     ensure!(tally.bodies.iter().any(|body| body.contains("a changed page")), "the load never saw the new page");
-    cluster.run(&["app", "destroy", "guestbook", "--yes"])?.ok()?;
+    cluster.run(&["app", "remove", "guestbook", "--yes"])?.ok()?;
     cluster.until_containers(0)
 }
 
@@ -73,7 +73,7 @@ fn a_release_that_cannot_start_leaves_the_one_before_serving() -> Result<()> {
     ensure!(broken.code == 1 && broken.stderr.contains("No module named 'teapot'"), "{broken:?}");
     let (status, body) = cluster.get(0, "guestbook.localhost", "/")?;
     ensure!(status == 200 && body.contains("v1"), "{status} {body:.400}");
-    let releases = cluster.json(&["releases", "--app", "guestbook"])?;
+    let releases = cluster.json(&["release", "list", "--app", "guestbook"])?;
     ensure!(releases[0]["state"] == "failed" && releases[0]["failure"].is_string(), "{releases}");
     ensure!(releases[1]["state"] == "live" && releases[1]["failure"].is_null(), "{releases}");
 

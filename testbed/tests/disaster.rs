@@ -21,14 +21,14 @@ fn apps_volumes_and_databases_come_back_from_the_backup_target_alone() -> Result
         let in_app = |script: &str| {
             until("a command in the app", PATIENCE, || lab.ok(&["exec", "--app", Journal::NAME, script]))
         };
-        let set = lab.json(&["backups", "set", Lab::SHARE, "--bundles"])?;
-        lab.ok(&["backups", "now"])?;
+        let set = lab.json(&["backup", "set", Lab::SHARE, "--bundles"])?;
+        lab.ok(&["backup", "create"])?;
 
         // The scheduled backup knows none of this.
         lab.ok(&["deploy", &Journal::source().to_string_lossy()])?;
         in_app("echo kept >/data/note")?;
         lab.ok(&["volume", "snapshot", "--app", Journal::NAME])?;
-        until("a base backup in the target", PATIENCE, || lab.ok(&["service", "backup", Database::NAME]))?;
+        until("a base backup in the target", PATIENCE, || lab.ok(&["db", "backup", Database::NAME]))?;
         // The ledger goes on writing, and most of that must come back.
         sleep(MOST_LOST * 3 / 2);
 
@@ -37,7 +37,7 @@ fn apps_volumes_and_databases_come_back_from_the_backup_target_alone() -> Result
         ensure!(said.contains("the latest state") && !said.contains("missing"), "{said}");
         lab.ok(&["volume", "restore", "--app", Journal::NAME, "--yes"])?;
         ensure!(in_app("cat /data/note")?.trim() == "kept");
-        lab.ok(&["service", "restore", Database::NAME, "--latest", "--yes"])?;
+        lab.ok(&["db", "restore", Database::NAME, "--latest", "--yes"])?;
         database.until_healthy()?;
         let (missing, commits) = (database.ledger.loss()?.acknowledged, database.ledger.history().commits);
         let oldest = commits.iter().find(|commit| missing.contains(&commit.number));

@@ -60,7 +60,7 @@ fn an_agent_killed_leaves_its_servos_serving_and_adopts_them_again() -> Result<(
     let load = Load::start(&cluster.listen, HOST, "/");
     cluster.agents[0].kill()?;
     until("its host to be missed", PATIENCE, || {
-        let hosts = cluster.json(&["hosts"])?;
+        let hosts = cluster.json(&["host", "list"])?;
         ensure!(hosts.as_array().into_iter().flatten().any(|host| host["state"] == "suspect"), "{hosts}");
         Ok(())
     })?;

@@ -140,7 +140,7 @@ impl Scene {
     }
 
     fn releases(&self) -> Result<usize> {
-        self.cluster.json(&["releases", "--app", "shop"])?.as_array().map(Vec::len).context("a list")
+        self.cluster.json(&["release", "list", "--app", "shop"])?.as_array().map(Vec::len).context("a list")
     }
 }
 
@@ -450,9 +450,9 @@ fn a_preview_gets_a_fork_of_a_service_behind_a_password() -> Result<()> {
     }
     let scene = Scene::new(Options::docker())?;
     let cluster = &scene.cluster;
-    let sql = |service: &str, query: &str| cluster.run(&["service", "connect", service, "--", "-Atc", query])?.ok();
+    let sql = |service: &str, query: &str| cluster.run(&["db", "connect", service, "--", "-Atc", query])?.ok();
     scene.connect("--token-stdin --dir web")?;
-    cluster.run(&["service", "create", "postgres", "db", "--attach", "shop"])?.ok()?;
+    cluster.run(&["db", "create", "postgres", "db", "--attach", "shop"])?.ok()?;
     sql("db", "CREATE TABLE orders AS SELECT generate_series(1, 1000)")?;
     refused(scene.pontoon("git previews on --fork db", ""), "only for the project's members")?;
     refused(scene.pontoon("git previews on --fork db --public", ""), "do not make the previews public")?;

@@ -106,7 +106,7 @@ impl Made {
                 // With the address of another controller it can join but not run; the message says so, and the token is
                 // used only once.
                 until("the second controller to be one", PATIENCE, || {
-                    let listed = made.json(&["controllers"])?.to_string();
+                    let listed = made.json(&["controller", "list"])?.to_string();
                     ensure!(listed.contains(&format!(":{g2}")), "{listed}");
                     Ok(())
                 })?;
@@ -151,20 +151,20 @@ impl Made {
     /// Waits for three voters, a host that is up, and a balancer.
     fn until_whole(&self) -> Result<()> {
         until("three controllers, a host and a balancer", PATIENCE, || {
-            let controllers = self.json(&["controllers"])?;
+            let controllers = self.json(&["controller", "list"])?;
             let voters = controllers.as_array().context("a list")?.iter();
             let voters = voters.filter(|one| one["role"] == "leader" || one["role"] == "voter").count();
             let status = self.json(&["status"])?;
-            let hosts = self.json(&["hosts"])?;
+            let hosts = self.json(&["host", "list"])?;
             ensure!(voters == 3 && hosts[0]["state"] == "up", "{voters} voters; {hosts}; {status}");
-            ensure!(self.json(&["balancers"])?.as_array().is_some_and(|all| all.len() == 1), "no balancer");
+            ensure!(self.json(&["balancer", "list"])?.as_array().is_some_and(|all| all.len() == 1), "no balancer");
             Ok(())
         })
     }
 
     /// The id of a controller, which must be a voter.
     fn id_of(&self, name: &str) -> Result<String> {
-        let controllers = self.json(&["controllers"])?;
+        let controllers = self.json(&["controller", "list"])?;
         let votes = |one: &&Value| one["name"] == name && (one["role"] == "leader" || one["role"] == "voter");
         let one = controllers.as_array().context("a list")?.iter().find(votes);
         Ok(one.and_then(|one| one["id"].as_str()).with_context(|| format!("{name} in {controllers}"))?.to_owned())
@@ -215,7 +215,7 @@ fn a_cluster_made_by_hand_is_whole_again_after_each_of_twenty_cold_starts() {
 
 fn cold_start(made: &mut Made, n: usize) -> Result<()> {
     let label = format!("start={n}");
-    until("a label to be set", PATIENCE, || ok(made.folder.path(), &["label", APP, &label], ""))?;
+    until("a label to be set", PATIENCE, || ok(made.folder.path(), &["app", "label", APP, &label], ""))?;
     // Kills everything including the servos, each time in another order.
     let count = made.machines.len();
     for at in 0..count {
@@ -229,7 +229,7 @@ fn cold_start(made: &mut Made, n: usize) -> Result<()> {
     made.until_serves()?;
     // Until a leader is elected, a controller may not know that its last entries were committed.
     until("the label that was acknowledged", PATIENCE, || {
-        let labels = made.json(&["label", APP])?;
+        let labels = made.json(&["app", "label", APP])?;
         ensure!(labels["start"].as_str() == Some(&n.to_string()), "{labels}");
         Ok(())
     })
@@ -252,7 +252,7 @@ fn wrong_clock(made: &mut Made, clock: Vec<(String, String)>, offset: &str) -> R
     made.machines[2].restart()?;
     made.until_whole()?;
     until("its wrong clock to be reported", PATIENCE, || {
-        let controllers = made.json(&["controllers"])?;
+        let controllers = made.json(&["controller", "list"])?;
         let west = controllers.as_array().context("a list")?.iter().find(|one| one["name"] == "west");
         let wrong = west.and_then(|one| one["clock_offset_ms"].as_i64()).context("its clock")?;
         ensure!((wrong.unsigned_abs()).abs_diff(3_600_000) < 60_000, "{wrong} ms");
@@ -270,7 +270,7 @@ fn wrong_clock(made: &mut Made, clock: Vec<(String, String)>, offset: &str) -> R
     ok(&at, &["scale", "2", "--app", APP], "")?;
     made.until_serves()?;
     until("the leader to be another", PATIENCE, || ok(&at, &["controller", "transfer-leader", "north"], ""))?;
-    ok(&at, &["label", APP, &format!("clock={offset}")], "")?;
+    ok(&at, &["app", "label", APP, &format!("clock={offset}")], "")?;
     let status = ok(&at, &["status"], "")?;
     ensure!(
         !status.contains("ahead of the clock of controller north"),
@@ -279,7 +279,7 @@ fn wrong_clock(made: &mut Made, clock: Vec<(String, String)>, offset: &str) -> R
     ok(&at, &["restart", "--app", APP], "")?;
     made.until_serves()?;
     until("both hosts to be up", PATIENCE, || {
-        let hosts = made.json(&["hosts"])?;
+        let hosts = made.json(&["host", "list"])?;
         let up = hosts.as_array().context("a list")?.iter().filter(|host| host["state"] == "up").count();
         ensure!(up == 2, "{hosts}");
         Ok(())
@@ -329,7 +329,7 @@ fn comes_back(made: &mut Made) -> Result<()> {
     // Without the key, a person must confirm that it is the same machine; one that has also lost everything else joins
     // as a new one.
     lose(made, "attic", "key.pem")?;
-    ok(&at, &["revoke", "agent", "attic"], "")?;
+    ok(&at, &["machine", "revoke", "agent", "attic"], "")?;
     std::fs::remove_dir_all(at.join("attic"))?;
     let (code, said, why) =
         join("agent", "attic", &["--name", "attic", "--site", "home.east", "--runtime", "process"])?;
@@ -339,7 +339,7 @@ fn comes_back(made: &mut Made) -> Result<()> {
     lose(made, "door", "key.pem")?;
     let (code, _, why) = join("balancer", "door", &[])?;
     ensure!(code == 1 && why.contains("pontoon machine revoke balancer door"), "{code} {why}");
-    ok(&at, &["revoke", "balancer", "door"], "")?;
+    ok(&at, &["machine", "revoke", "balancer", "door"], "")?;
     let (code, said, why) = join("balancer", "door", &[])?;
     ensure!(code == 0, "{code} {said} {why}");
     start_again(made, "door")?;
@@ -347,7 +347,7 @@ fn comes_back(made: &mut Made) -> Result<()> {
 
     // A revoked machine only needs a new token.
     for (role, name) in [("agent", "attic"), ("balancer", "door")] {
-        ok(&at, &["revoke", role, name], "")?;
+        ok(&at, &["machine", "revoke", role, name], "")?;
         made.machines.iter_mut().find(|machine| machine.name() == name).context("a machine")?.kill()?;
         let (code, said, why) = join(role, name, &[])?;
         ensure!(code == 0 && why.contains("was revoked: it joins again with a new key"), "{code} {said} {why}");
@@ -366,7 +366,7 @@ fn joins_after_a_change(made: &mut Made) -> Result<()> {
     let at = made.folder.path().to_owned();
     ok(&at, &["ca", "rotate"], "")?;
     let signs = until("a single authority that has signed all certificates", PATIENCE, || {
-        let ca = made.json(&["ca", "status"])?;
+        let ca = made.json(&["ca", "show"])?;
         let all = ca["authorities"].as_array().context("a list")?;
         ensure!(all.len() == 1, "{} authorities; behind: {}", all.len(), ca["behind"]);
         Ok(all[0]["fingerprint"].clone())
@@ -386,11 +386,11 @@ fn joins_after_a_change(made: &mut Made) -> Result<()> {
     made.start("controller", "south")?;
     let votes = |made: &Made| {
         until("the fourth controller to vote and be reachable", PATIENCE, || {
-            let controllers = made.json(&["controllers"])?;
+            let controllers = made.json(&["controller", "list"])?;
             let south = controllers.as_array().context("a list")?.iter().find(|one| one["name"] == "south");
             let south = south.context("south")?;
             ensure!(south["role"] == "voter" && south["applied"].is_u64(), "{south}");
-            let machines = made.json(&["machines"])?;
+            let machines = made.json(&["machine", "list"])?;
             let row = machines.as_array().context("a list")?.iter().find(|one| one["name"] == "south");
             ensure!(row.context("its row")?["signed_by"] == signs, "{machines}");
             Ok(())
@@ -402,7 +402,7 @@ fn joins_after_a_change(made: &mut Made) -> Result<()> {
     made.machines[last].restart()?;
     votes(made)?;
     until("it to become the leader", PATIENCE, || ok(&at, &["controller", "transfer-leader", "south"], ""))?;
-    ok(&at, &["label", APP, "led=south"], "")?;
+    ok(&at, &["app", "label", APP, "led=south"], "")?;
     learns_of_each_change(made, &at)
 }
 
@@ -411,10 +411,10 @@ fn joins_after_a_change(made: &mut Made) -> Result<()> {
 fn learns_of_each_change(made: &Made, at: &Path) -> Result<()> {
     let file = at.join("home/pontoon/config.toml");
     for round in 0..2 {
-        let (before, ca) = (std::fs::read_to_string(&file)?, made.json(&["ca", "status"])?);
+        let (before, ca) = (std::fs::read_to_string(&file)?, made.json(&["ca", "show"])?);
         ok(at, &["ca", "rotate"], "")?;
         until("the former authority to be retired", PATIENCE, || {
-            let now = made.json(&["ca", "status"])?;
+            let now = made.json(&["ca", "show"])?;
             let one = now["authorities"].as_array().is_some_and(|all| all.len() == 1);
             ensure!(one && now["authorities"] != ca["authorities"], "{round}: {now}");
             Ok(())
@@ -440,10 +440,10 @@ fn the_authority_is_changed_under_load_and_no_request_and_no_write_fails() -> Re
     let writer = Writer::start(cluster.rest_of_all(), cluster.token(), APP);
     let changed = (|| {
         for round in 0..2 {
-            let before = cluster.json(&["ca", "status"])?;
+            let before = cluster.json(&["ca", "show"])?;
             cluster.run(&["ca", "rotate"])?.ok()?;
             until("the former authority to be retired", PATIENCE, || {
-                let now = cluster.json(&["ca", "status"])?;
+                let now = cluster.json(&["ca", "show"])?;
                 let one = now["authorities"].as_array().is_some_and(|all| all.len() == 1);
                 ensure!(one && now["authorities"] != before["authorities"], "{round}: {now}");
                 Ok(())
@@ -462,7 +462,7 @@ fn the_authority_is_changed_under_load_and_no_request_and_no_write_fails() -> Re
     let tally = load.stop_without_failure()?;
     println!("{} requests; {written:?}", tally.ok);
     ensure!(written.refused == 0, "{written:?}");
-    written.check(&cluster.json(&["label", APP])?)
+    written.check(&cluster.json(&["app", "label", APP])?)
 }
 
 /// The configuration of the first controller has no other members.
@@ -480,7 +480,7 @@ fn loses_its_store(made: &mut Made) -> Result<()> {
     for (round, gone) in [raft.join("log"), raft].into_iter().enumerate() {
         let name = format!("app-{round}");
         ok(&at, &["app", "create", &name], "")?;
-        ok(&at, &["label", &name, &format!("round={round}")], "")?;
+        ok(&at, &["app", "label", &name, &format!("round={round}")], "")?;
         until("north to know the others", PATIENCE, || {
             let known = ControllersFile::in_folder(&at.join("north/data")).load().known;
             ensure!(known.len() == 3, "it knows {known:?}");
@@ -489,7 +489,7 @@ fn loses_its_store(made: &mut Made) -> Result<()> {
         let old = made.id_of("north")?;
         made.machines[0].kill()?;
         // A user who has logged in to north knows the other controllers by now.
-        until("a write by way of another", PATIENCE, || ok(&at, &["label", &name, "without=north"], ""))?;
+        until("a write by way of another", PATIENCE, || ok(&at, &["app", "label", &name, "without=north"], ""))?;
         std::fs::remove_dir_all(gone)?;
         made.machines[0].restart()?;
         until("north to vote under another id", PATIENCE, || {
@@ -500,8 +500,8 @@ fn loses_its_store(made: &mut Made) -> Result<()> {
         made.until_whole()?;
         // The new id counts: with east gone, there is a majority only with it. And it has what was written before.
         made.machines[1].kill()?;
-        until("a write with north's vote", PATIENCE, || ok(&at, &["label", &name, "after=yes"], ""))?;
-        let labels = made.json(&["label", &name])?;
+        until("a write with north's vote", PATIENCE, || ok(&at, &["app", "label", &name, "after=yes"], ""))?;
+        let labels = made.json(&["app", "label", &name])?;
         ensure!(labels["round"].as_str() == Some(&round.to_string()) && labels["after"] == "yes", "{labels}");
         made.machines[1].restart()?;
         made.until_whole()?;

@@ -34,7 +34,7 @@ http.server.ThreadingHTTPServer(("0.0.0.0", 8080), Relay).serve_forever()
 
 /// Deploys a program on the host of `agent`.
 fn deploy(cluster: &Cluster, folder: &Path, name: &str, program: &str, agent: usize) -> Result<()> {
-    let host = cluster.json(&["hosts"])?[agent]["name"].as_str().context("a host")?.to_owned();
+    let host = cluster.json(&["host", "list"])?[agent]["name"].as_str().context("a host")?.to_owned();
     cluster.run(&["host", "label", &host, &format!("number={agent}")])?.ok()?;
     let manifest = format!("name = \"{name}\"\n[placement]\nlabels = {{ number = \"{agent}\" }}\n");
     let files = [

@@ -109,7 +109,7 @@ fn the_output_of_servos_that_are_gone_is_found() -> Result<()> {
 
     // The servo of the destroyed app prints its last line about when the new app is created.
     let last = cluster.json(&["ps", "--app", APP])?[0]["id"].as_u64().context("a servo")?;
-    cluster.run(&["app", "destroy", APP, "--yes"])?.ok()?;
+    cluster.run(&["app", "remove", APP, "--yes"])?.ok()?;
     cluster.run(&["app", "create", APP])?.ok()?;
     until("its host to keep the output", PATIENCE, || {
         let folders = cluster.agent_data().into_iter().flat_map(|data| std::fs::read_dir(data.join("logs").join(APP)));

@@ -16,7 +16,7 @@ pontoon=$1
 for word; do host=$line; line=$word; done
 case $line in
     *boot_id*) [ -e "$host" ] && echo second || echo first ;;
-    *) "$pontoon" hosts -o json >"$host" ;;
+    *) "$pontoon" host list -o json >"$host" ;;
 esac
 "#;
 
@@ -37,7 +37,7 @@ fn machines_restart_one_by_one_without_a_failed_request() -> Result<()> {
     let said = cluster.run(&["host", "reboot", "--all", "--ssh", &ssh])?.ok()?;
     load.stop_without_failure()?;
     ensure!(said.contains("restarted 2 hosts"), "{said}");
-    let hosts = cluster.json(&["hosts"])?;
+    let hosts = cluster.json(&["host", "list"])?;
     for host in hosts.as_array().context("a list")? {
         let name = host["name"].as_str().context("name")?;
         let then: Value = serde_json::from_slice(&fs::read(remote.join(name))?)?;
@@ -50,7 +50,7 @@ fn machines_restart_one_by_one_without_a_failed_request() -> Result<()> {
     let name = hosts[0]["name"].as_str().context("name")?;
     let refused = cluster.run(&["host", "reboot", name, "--ssh", "false"])?.failed(1)?;
     ensure!(refused.contains(&format!("`false {name}` failed with")), "{refused}");
-    ensure!(find(&cluster.json(&["hosts"])?, name)?["state"] == "up", "nothing changes where SSH does not work");
+    ensure!(find(&cluster.json(&["host", "list"])?, name)?["state"] == "up", "nothing changes where SSH does not work");
     Ok(())
 }
 
@@ -59,7 +59,7 @@ fn the_last_host_is_not_drained_and_restarts_with_its_servos() -> Result<()> {
     let (cluster, folder) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
     let remote = app::write(folder.path(), "remote", &[("ssh", SSH)])?;
     let ssh = format!("{} {}", remote.join("ssh").display(), binary::pontoon()?.display());
-    let hosts = cluster.json(&["hosts"])?;
+    let hosts = cluster.json(&["host", "list"])?;
     let (first, last) = (hosts[0]["name"].as_str().context("name")?, hosts[1]["name"].as_str().context("name")?);
     cluster.run(&["host", "drain", first])?.ok()?;
     cluster.run(&["deploy", app::example(APP).to_str().context("path")?])?.ok()?;
@@ -67,7 +67,7 @@ fn the_last_host_is_not_drained_and_restarts_with_its_servos() -> Result<()> {
     for command in [&["host", "drain", last][..], &["host", "reboot", last, "--ssh", &ssh]] {
         let refused = cluster.run(&[command, &["--timeout", "20s"]].concat())?.failed(1)?;
         ensure!(refused.contains("cannot be emptied, and was not changed") && refused.contains(APP), "{refused}");
-        ensure!(find(&cluster.json(&["hosts"])?, last)?["state"] == "up");
+        ensure!(find(&cluster.json(&["host", "list"])?, last)?["state"] == "up");
     }
     cluster.run(&["host", "reboot", last, "--no-drain", "--ssh", &ssh])?.ok()?;
     let then: Value = serde_json::from_slice(&fs::read(remote.join(last))?)?;

@@ -31,7 +31,7 @@ fn agents_and_balancers_follow_when_every_controller_is_replaced_under_load() ->
             let told =
                 ["was removed from its cluster", "its certificate is revoked"].iter().any(|why| said.contains(why));
             ensure!(told, "{said}");
-            let machines = cluster.json(&["machines"])?;
+            let machines = cluster.json(&["machine", "list"])?;
             let belongs = |one: &serde_json::Value| one["role"] == "controller" && one["name"] == removed.as_str();
             ensure!(!machines.as_array().context("a list")?.iter().any(belongs), "{removed} belongs: {machines}");
             writer.until_more()?;
@@ -52,7 +52,7 @@ fn agents_and_balancers_follow_when_every_controller_is_replaced_under_load() ->
     result?;
     let written = writer.stop()?;
     load.stop_without_failure()?;
-    written.check(&cluster.json(&["label", APP])?)?;
+    written.check(&cluster.json(&["app", "label", APP])?)?;
     println!("{written:?}");
 
     // After a restart they read the controllers' addresses from disk.
@@ -62,7 +62,7 @@ fn agents_and_balancers_follow_when_every_controller_is_replaced_under_load() ->
     cluster.balancers[0].restart()?;
     cluster.run(&["scale", "3", "--app", APP])?.ok()?;
     cluster.until_routed(APP, 3)?;
-    let listed = cluster.run(&["controllers"])?.ok()?;
+    let listed = cluster.run(&["controller", "list"])?.ok()?;
     ensure!(listed.lines().count() == 4 && listed.contains("leader"), "{listed}");
     cluster.run(&["controller", "transfer-leader"])?.ok()?;
     let leader = cluster.json(&["status"])?["leader"].as_str().context("leader")?.to_owned();

@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 use pontoon_api::machines::network::Network;
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::lab::Site::{self, A, B, C};
-use pontoon_testbed::lab::{Home, Installed, Lab, Options, Role, images};
-use pontoon_testbed::{binary, http, skip, until};
+use pontoon_testbed::lab::{Home, Lab, Options, Role, images};
+use pontoon_testbed::{http, skip, until};
 
 const SECRET: &str = "a-secret-in-every-request";
 const PACE: Duration = Duration::from_millis(100);
@@ -57,7 +57,7 @@ fn place(lab: &Lab, sites: &[Site]) -> Result<()> {
         Site::THREE.iter().map(|site| format!("--site={}={}", site.name(), u8::from(sites.contains(site)))).collect();
     lab.ok(&[vec!["scale", "0", "--app", "echo"], counts.iter().map(String::as_str).collect()].concat())?;
     until("the servos to be routed", PATIENCE, || {
-        let routes = lab.json(&["routes"])?;
+        let routes = lab.json(&["http", "routes"])?;
         let mut routed: Vec<_> =
             routes[0]["servos"].as_array().into_iter().flatten().map(|servo| servo["site"].as_str()).collect();
         routed.sort_unstable();
@@ -69,7 +69,7 @@ fn place(lab: &Lab, sites: &[Site]) -> Result<()> {
 /// Waits until `pontoon machine network` has these paths, each as `ROLE FROM ROLE TO WAY`.
 fn until_paths(lab: &Lab, wanted: &[&str]) -> Result<()> {
     until("the paths", PATIENCE, || {
-        let network: Network = serde_json::from_value(lab.json(&["network"])?)?;
+        let network: Network = serde_json::from_value(lab.json(&["machine", "network"])?)?;
         let paths = network.paths.iter().map(|path| {
             format!(
                 "{} {} {} {} {}",
@@ -240,7 +240,7 @@ fn a_home_with_forwarded_ports_is_followed_by_its_name() -> Result<()> {
         lab.machines.power_off(&[A])?;
         let (public, changed_at) = (move_to(101)?, Instant::now());
         until("the new address to be committed", PATIENCE * 2, || {
-            let (controllers, balancers) = (lab.ok(&["controllers"])?, lab.ok(&["balancers"])?);
+            let (controllers, balancers) = (lab.ok(&["controller", "list"])?, lab.ok(&["balancer", "list"])?);
             ensure!(
                 controllers.contains(&format!("{public}:7710")) && balancers.contains(&format!("{public}:7720")),
                 "{controllers}{balancers}"
@@ -251,57 +251,4 @@ fn a_home_with_forwarded_ports_is_followed_by_its_name() -> Result<()> {
         eprintln!("served again {:.1?} after the name changed", changed_at.elapsed());
         Ok(())
     })
-}
-
-#[test]
-fn a_released_cluster_serves_at_each_step_of_its_upgrade_and_says_who_still_sends_plain_text() -> Result<()> {
-    let until_named = |lab: &Lab, wanted: Option<&str>| {
-        until("the machines that do not encrypt", PATIENCE, || {
-            let status = lab.json(&["status"])?;
-            let mut problems = status["problem_details"].as_array().into_iter().flatten();
-            let problem = problems.find(|problem| problem["kind"] == "plain_between_sites");
-            let named = problem.and_then(|problem| problem["message"].as_str()?.rsplit_once("yet: "));
-            ensure!(named.map(|(_, names)| names) == wanted, "{:#}", status["problems"]);
-            Ok(())
-        })
-    };
-    run_with(
-        Options { installed: Some(Installed::everywhere(binary::released("0.2")?)), ..Options::default() },
-        &[A, B],
-        |lab| {
-            let upgrade = |site, role| {
-                lab.upgrade(site, role)?;
-                lab.until_hosts_up()?;
-                until_served(lab, &[A, B]).with_context(|| format!("after the upgrade of {role} {site}"))
-            };
-            // Site c has no balancer.
-            place(lab, &[C])?;
-            until_served(lab, &[A, B])?;
-            ensure!(is_readable(lab, &[A])?, "the released version sends plain text");
-
-            // The manual begins with the controllers, but a machine may get its new package earlier.
-            upgrade(A, Role::Agent)?;
-            Site::THREE.into_iter().try_for_each(|site| upgrade(site, Role::Controller))?;
-            // The feature level of 0.2 cannot store that a host encrypts.
-            until_named(lab, Some("host a, host b, host c, balancer a, balancer b"))?;
-            until("the last controller to answer", PATIENCE, || lab.ok(&["upgrade", "--finalize"]))?;
-            until_named(lab, Some("host b, host c, balancer a, balancer b"))?;
-            upgrade(A, Role::Balancer)?;
-            until_named(lab, Some("host b, host c, balancer b"))?;
-
-            upgrade(C, Role::Agent)?;
-            until_named(lab, Some("host b, balancer b"))?;
-            until("the new balancer to use a tunnel", PATIENCE, || {
-                ensure!(!is_readable(lab, &[A])?);
-                Ok(())
-            })?;
-            ensure!(is_readable(lab, &[B])?, "the released balancer still reaches the servo");
-
-            upgrade(B, Role::Agent)?;
-            upgrade(B, Role::Balancer)?;
-            until_named(lab, None)?;
-            ensure!(!is_readable(lab, &[A, B])?, "after the upgrade");
-            until_problems(lab, &[])
-        },
-    )
 }

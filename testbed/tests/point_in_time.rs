@@ -21,7 +21,7 @@ struct Writer(Arc<Mutex<Vec<(u64, u64)>>>);
 impl Writer {
     fn start(cluster: &Cluster) -> Result<Self> {
         let writer = Self(Arc::default());
-        let (weak, psql) = (Arc::downgrade(&writer.0), cluster.command(&["service", "connect", "db", "--", "-c"])?);
+        let (weak, psql) = (Arc::downgrade(&writer.0), cluster.command(&["db", "connect", "db", "--", "-c"])?);
         thread::spawn(move || {
             while let Some(acknowledged) = weak.upgrade() {
                 let (mut insert, sent) = (Command::new(psql.get_program()), unix_millis());
@@ -63,16 +63,16 @@ impl Writer {
         service(cluster, &["restore", "db", "--at", &rfc3339(moment / 1000), "--into", copy])?;
         let (missing, last) = (self.first_missing(cluster, copy)?, rows(cluster, copy)?.pop_last());
         ensure!(missing >= Some(moment) && last <= Some(moment), "at {moment}: lacks {missing:?}, has {last:?}");
-        service(cluster, &["destroy", copy, "--no-backup", "--yes"]).map(drop)
+        service(cluster, &["remove", copy, "--no-backup", "--yes"]).map(drop)
     }
 }
 
 fn service(cluster: &Cluster, args: &[&str]) -> Result<String> {
-    cluster.run(&[&["service"], args].concat())?.ok()
+    cluster.run(&[&["db"], args].concat())?.ok()
 }
 
 fn refused(cluster: &Cluster, args: &[&str], why: &str) -> Result<()> {
-    let said = cluster.run(&[&["service", "restore", "db", "--yes"], args].concat())?.failed(1)?;
+    let said = cluster.run(&[&["db", "restore", "db", "--yes"], args].concat())?.failed(1)?;
     ensure!(said.contains(why), "{args:?}: {said}");
     Ok(())
 }
@@ -116,7 +116,7 @@ fn chunks(cluster: &Cluster) -> Vec<PathBuf> {
 
 fn use_bucket(cluster: &Cluster, folder: &Path) -> Result<S3> {
     let store = S3::start(folder, "backups")?;
-    let mut set = cluster.command(&["backups", "set", "s3://backups/home"])?;
+    let mut set = cluster.command(&["backup", "set", "s3://backups/home"])?;
     set.env("AWS_ENDPOINT_URL", store.url()).env("AWS_ACCESS_KEY_ID", "key").env("AWS_SECRET_ACCESS_KEY", "secret");
     ensure!(set.output()?.status.success());
     Ok(store)
@@ -151,7 +151,7 @@ fn a_database_is_restored_to_a_time_forked_and_brought_back_after_destroy() -> R
     let log_in = |name: &str| cluster.run(&["exec", "--app", name, "--", &format!("psql {url} -c 'TABLE ledger'")]);
     log_in("staging")?.ok()?;
     ensure!(log_in("db")?.stderr.contains("password authentication failed"));
-    service(&cluster, &["destroy", "staging", "--no-backup", "--yes"])?;
+    service(&cluster, &["remove", "staging", "--no-backup", "--yes"])?;
 
     let (second, chunk) = (writer.moment()?, chunks(&cluster).pop().context("a chunk")?);
     let (content, at) = (fs::read(&chunk)?, rfc3339(second / 1000));
@@ -173,7 +173,7 @@ fn a_database_is_restored_to_a_time_forked_and_brought_back_after_destroy() -> R
     ensure!(service(&cluster, &["show", "db"])?.contains("no: a gap"));
 
     // The first restore can be undone, even now.
-    service(&cluster, &["destroy", "db", "--no-backup", "--yes"])?;
+    service(&cluster, &["remove", "db", "--no-backup", "--yes"])?;
     service(&cluster, &["create", "postgres", "db"])?;
     until_restorable(&cluster, 0)?;
     refused(&cluster, &["--latest"], "was destroyed and created again")?;
@@ -182,7 +182,7 @@ fn a_database_is_restored_to_a_time_forked_and_brought_back_after_destroy() -> R
     service(&cluster, &["restore", "db", "--at", &rfc3339(last), "--yes"])?;
     ensure!(rows(&cluster, "db")?.is_superset(&all));
 
-    service(&cluster, &["destroy", "db", "--no-backup", "--yes"])?;
+    service(&cluster, &["remove", "db", "--no-backup", "--yes"])?;
     cluster.run(&["volume", "prune", "--snapshots", "--app", "db", "--yes"])?.ok()?;
     ensure!(!chunks(&cluster).is_empty(), "it is in the trash");
     cluster.empty_trash()?;
@@ -258,10 +258,10 @@ fn a_bad_migration_and_a_deletion_are_undone() -> Result<()> {
     run(&Vec::from_iter(kept_aside.split(' ').skip(1)))?;
     ensure!(rows(&cluster, "db-later")? == [2].into());
 
-    run(&["app", "protect", "db"])?;
+    run(&["app", "lock", "db"])?;
     ensure!(cluster.run(&["db", "remove", "db", "--yes"])?.failed(1)?.contains("locked"));
     run(&["app", "remove", "shop", "--yes"])?;
-    run(&["app", "unprotect", "db"])?;
+    run(&["app", "unlock", "db"])?;
     run(&["db", "remove", "db", "--no-backup", "--yes"])?;
     run(&["volume", "prune", "--snapshots", "--app", "db", "--yes"])?;
     run(&["trash", "restore", "db"])?;
@@ -286,17 +286,17 @@ fn a_check_finds_the_wal_and_the_base_backups_that_the_target_has_lost() -> Resu
         return Ok(());
     }
     let (cluster, target) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
-    cluster.json(&["backups", "set", target.path().to_str().context("path")?])?;
+    cluster.json(&["backup", "set", target.path().to_str().context("path")?])?;
     let writer = create(&cluster, &[])?;
     let moment = writer.moment()?;
     until_restorable(&cluster, moment)?;
-    cluster.run(&["backups", "check"])?.ok()?;
+    cluster.run(&["backup", "check"])?.ok()?;
 
     for (part, finding) in [("/wal/", "WAL"), (".base.", "has lost snapshot")] {
         let files = files_below(target.path(), part);
         ensure!(!files.is_empty(), "no {part} among {:?}", files_below(target.path(), ""));
         files.iter().try_for_each(fs::remove_file)?;
-        let found = cluster.run(&["backups", "check"])?.failed(1)?;
+        let found = cluster.run(&["backup", "check"])?.failed(1)?;
         ensure!(found.contains("db") && found.contains(finding), "{found}");
         let data = cluster.json(&["volume", "show", "--app", "db"])?;
         let covers = |range: &Value| range["from"].as_u64() <= Some(moment) && range["until"].as_u64() >= Some(moment);

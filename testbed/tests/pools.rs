@@ -142,7 +142,7 @@ fn rented(cluster: &Cluster) -> Result<()> {
     })?;
     create(cluster, "sold-out", &Place { size: "cx33", ..PLACES[2] }, &others.url, &[])?;
     until("the reason", PATIENCE, || {
-        let log = cluster.run(&["pool", "log", "sold-out"])?.ok()?;
+        let log = cluster.run(&["pool", "logs", "sold-out"])?.ok()?;
         ensure!(log.contains("no such machine at the moment"), "{log}");
         Ok(())
     })?;
@@ -166,7 +166,7 @@ fn rented(cluster: &Cluster) -> Result<()> {
     }
     for Place { provider, .. } in &PLACES {
         until_empty(cluster, provider)?;
-        let log = cluster.json(&["pool", "log", provider])?.to_string();
+        let log = cluster.json(&["pool", "logs", provider])?.to_string();
         ensure!(log.contains("fewer machines than the minimum") && log.contains("was terminated"), "{log}");
         cluster.run(&["pool", "remove", provider])?.ok()?;
     }

@@ -18,7 +18,7 @@ fn until_all_are_back(cluster: &Cluster) -> Result<()> {
 /// Once the cluster has an authority, controllers whose first certificates were issued outside of it get a row each.
 fn until_controllers_are_machines(cluster: &Cluster) -> Result<()> {
     until("a row for each controller's key", PATIENCE, || {
-        let machines = cluster.json(&["machines"])?;
+        let machines = cluster.json(&["machine", "list"])?;
         let controllers = machines.as_array().into_iter().flatten().filter(|row| row["role"] == "controller");
         ensure!(controllers.count() == 3, "{machines}");
         Ok(())
@@ -139,9 +139,9 @@ fn restored(cluster: &mut Cluster) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let backup = folder.path().join("backup.age");
     let backup = backup.to_str().context("path")?;
-    let said = cluster.with_passphrase(&["backup", backup, "--bundles"])?.ok()?;
+    let said = cluster.with_passphrase(&["backup", "download", backup, "--bundles"])?.ok()?;
     ensure!(said.contains("bytes, verified") && said.contains("no volumes or databases"), "{said}");
-    let again = cluster.with_passphrase(&["backup", backup])?.failed(1)?;
+    let again = cluster.with_passphrase(&["backup", "download", backup])?.failed(1)?;
     ensure!(again.contains("already exists"), "{again}");
     // What is written after the backup is lost with the controllers.
     cluster.run(&["scale", "3", "--app", APP])?.ok()?;
@@ -152,14 +152,15 @@ fn restored(cluster: &mut Cluster) -> Result<()> {
 
     let place = folder.path().join("restored");
     let to = place.to_str().context("path")?;
-    let mut wrong = cluster.command(&["restore", backup, "--data-dir", to])?;
+    let mut wrong = cluster.command(&["backup", "restore", backup, "--data-dir", to])?;
     let wrong = wrong.env("PONTOON_PASSPHRASE", "another passphrase").output()?;
     let text = String::from_utf8_lossy(&wrong.stderr);
     ensure!(wrong.status.code() == Some(1) && text.contains("the passphrase is wrong"), "{text}");
     let bytes = std::fs::read(backup)?;
     let cut = folder.path().join("cut.age");
     std::fs::write(&cut, &bytes[..bytes.len() / 2])?;
-    let refused = cluster.with_passphrase(&["restore", cut.to_str().context("path")?, "--data-dir", to])?.failed(1)?;
+    let refused =
+        cluster.with_passphrase(&["backup", "restore", cut.to_str().context("path")?, "--data-dir", to])?.failed(1)?;
     ensure!(refused.contains("truncated or damaged") && !place.exists(), "{refused}");
 
     cluster.restore(backup, &place, 0)?;

@@ -1,8 +1,10 @@
-//! Upgrades from released versions on the lab, there and back and there again, while clients write to a database and a volume.
+//! Upgrades from released versions on the lab, while clients write to a database and a volume.
 
+mod backups;
 mod everyday;
 mod stored;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,6 +12,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use nix::sys::signal::Signal;
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::lab::journal::{Content, Writers};
 use pontoon_testbed::lab::ledger::{self, Job, Ledger};
@@ -24,87 +27,20 @@ struct Version {
     name: &'static str,
     commit: &'static str,
     level: u32,
-    /// Whether its databases and volumes can have replicas.
-    replicates: bool,
 }
 
+/// There, back and there again, one machine after the other, with clients that take all the processor time that is left.
 #[test]
-fn from_0_2() -> Result<()> {
-    upgrade_from(Version { name: "0.2", commit: "1291371d", level: 4, replicates: false })
-}
-
-#[test]
-fn from_0_3() -> Result<()> {
-    upgrade_from(Version { name: "0.3", commit: "83b32897", level: 5, replicates: true })
+fn from_1_1() -> Result<()> {
+    on(Version { name: "1.1", commit: "a4ae9b20", level: 7 }, Pace::Busy, World::roll_there_and_back)
 }
 
 #[test]
 fn from_1_0() -> Result<()> {
-    upgrade_from(Version { name: "1.0", commit: "9fcff054", level: 6, replicates: true })
+    on(Version { name: "1.0", commit: "9fcff054", level: 6 }, Pace::Relaxed, World::upgrade_together)
 }
 
-#[test]
-fn from_1_1() -> Result<()> {
-    upgrade_from(Version { name: "1.1", commit: "a4ae9b20", level: 7, replicates: true })
-}
-
-#[test]
-fn from_0_3_a_host_that_returns_keeps_its_writes_before_the_level_rises() -> Result<()> {
-    if !skip::lab_or_skip("a failover during an upgrade") {
-        return Ok(());
-    }
-    let installed = Some(Installed::everywhere(binary::released("0.3")?));
-    Journal::run(Options { installed, ..Options::default() }, |journal| {
-        let (lab, (own, replica)) = (&journal.lab, journal.sites()?);
-        upgrade_only_the_leader(journal)?;
-        journal.fail_over_by_short_cut().context("with only the leader upgraded")?;
-
-        [own, replica].into_iter().try_for_each(|site| lab.upgrade(site, Role::Controller))?;
-        Site::THREE.into_iter().try_for_each(|site| lab.upgrade(site, Role::Agent))?;
-        journal.until_updated()?;
-        lab.move_leader(journal.sites()?.1)?;
-        let lost = journal.fail_over_by_short_cut()?;
-        ensure!(lost.is_zero(), "lost the writes of {lost:?}");
-        ensure!(lab.json(&["status"])?["feature_level"] == 5);
-        Ok(())
-    })
-}
-
-#[test]
-fn from_0_3_a_volume_moves_and_fails_over_through_an_old_controller() -> Result<()> {
-    if !skip::lab_or_skip("moving a volume during an upgrade") {
-        return Ok(());
-    }
-    let installed = Some(Installed::everywhere(binary::released("0.3")?));
-    Journal::run(Options { installed, ..Options::default() }, |journal| {
-        let lab = &journal.lab;
-        // Its restart sends its agents to the other two.
-        let leader = upgrade_only_the_leader(journal)?;
-        let log = lab.machines.logs(leader).join("controller.log");
-        let old_seals = || fs::read_to_string(&log).map(|log| log.matches("a controller runs version 0.3").count());
-
-        for command in [&["move", "--to", &leader.to_string()][..], &["failover"]] {
-            let (seals, (own, _)) = (old_seals()?, journal.sites()?);
-            lab.ok(&[&["volume"], command, &["--app", Journal::NAME]].concat())?;
-            journal.until_left(own)?;
-            ensure!(journal.check()?.is_zero(), "{command:?} has lost writes");
-            ensure!(old_seals()? > seals, "{command:?} did not go through an old controller");
-            journal.until_updated()?;
-        }
-        Ok(())
-    })
-}
-
-/// Returns the leader's site, which has neither the volume nor its replica.
-fn upgrade_only_the_leader(journal: &Journal) -> Result<Site> {
-    let (own, replica) = journal.sites()?;
-    let third = Site::THREE.into_iter().find(|site| ![own, replica].contains(site)).context("no third site")?;
-    journal.lab.upgrade(third, Role::Controller)?;
-    journal.lab.move_leader(third)?;
-    Ok(third)
-}
-
-fn upgrade_from(version: Version) -> Result<()> {
+fn on(version: Version, pace: Pace, test: fn(&World, Version) -> Result<()>) -> Result<()> {
     if !skip::lab_or_skip("an upgrade from a released version") {
         return Ok(());
     }
@@ -121,10 +57,10 @@ fn upgrade_from(version: Version) -> Result<()> {
         ..Options::default()
     })?;
     let world = World {
-        database: Database { ledger: Ledger::new(Pace::Relaxed), lab: lab.into() },
+        database: Database { ledger: Ledger::new(pace), lab: lab.into() },
         journal: Writers::new(JOURNAL_PACE),
     };
-    let tested = world.fill(version, &client).and_then(|()| world.upgrade(version));
+    let tested = world.fill(version, &client).and_then(|()| test(&world, version));
     tested.inspect_err(|_| world.database.lab.print_logs())
 }
 
@@ -142,17 +78,9 @@ impl World {
         run(&["deploy", &images::in_repository(ECHO).to_string_lossy()])?;
         run(&["scale", "3", "--app", "echo"])?;
         run(&["app", "create", "ledger"])?;
-        let replicas: &[&str] = if version.replicates { &["--replicas", "3"] } else { &[] };
-        run(&[&["service", "create", "postgres", Database::NAME, "--attach", "ledger"], replicas].concat())?;
+        run(&["db", "create", "postgres", Database::NAME, "--attach", "ledger", "--replicas", "3"])?;
         run(&["deploy", &ledger::app().to_string_lossy()])?;
-
-        let journal = tempfile::tempdir()?;
-        for name in ["journal.py", "pontoon.toml"] {
-            let text = fs::read_to_string(Journal::source().join(name))?;
-            let unknown = if version.replicates { "" } else { "replicas = 2\nfailover = \"auto\"\n" };
-            fs::write(journal.path().join(name), text.replace(unknown, ""))?;
-        }
-        run(&["deploy", &journal.path().to_string_lossy()])?;
+        run(&["deploy", &Journal::source().to_string_lossy()])?;
 
         self.database.find_apps()?;
         ledger.create_table()?;
@@ -160,10 +88,10 @@ impl World {
         self.check(version.level)
     }
 
-    fn upgrade(&self, version: Version) -> Result<()> {
+    fn roll_there_and_back(&self, version: Version) -> Result<()> {
         let Database { lab, ledger } = &self.database;
         let balancers = Site::THREE.map(|site| SocketAddr::from((lab.machines.network().address(site), 80)));
-        let (load, begun) = (Load::start_over(&balancers, "echo.lab.test", "/").relaxed(), Instant::now());
+        let (load, begun) = (Load::start_over(&balancers, "echo.lab.test", "/"), Instant::now());
 
         self.roll(Lab::upgrade)?;
         self.check(version.level).context("after the upgrade")?;
@@ -171,13 +99,8 @@ impl World {
         lab.ok(&["deploy", &images::in_repository(ECHO).to_string_lossy()])?;
         lab.ok(&["env", "set", "PHRASE=green herons", "--app", "echo"])?;
         lab.ok(&["volume", "snapshot", "--app", Journal::NAME])?;
-        let window = lab.run(&["maintenance-window", "set", "0 3 * * mon"])?;
-        if version.level < 6 {
-            ensure!(window.code == 1 && window.stderr.contains("pontoon upgrade --finalize"), "{window:?}");
-        } else {
-            window.ok()?;
-            lab.ok(&["db", "fork", Database::NAME, "copy"])?;
-        }
+        lab.ok(&["maintenance-window", "set", "0 3 * * mon"])?;
+        lab.ok(&["db", "fork", Database::NAME, "copy"])?;
 
         self.roll(Lab::downgrade)?;
         self.check(version.level).context("after going back")?;
@@ -185,7 +108,6 @@ impl World {
 
         self.roll(Lab::upgrade)?;
         lab.ok(&["upgrade", "--finalize"])?;
-        lab.ok(&["maintenance-window", "set", "0 3 * * mon"])?;
         lab.ok(&["restart", "--app", "echo"])?;
         self.check(pontoon_model::NEWEST_LEVEL).context("after --finalize")?;
         ensure!(lab.ok(&["env", "get", "PHRASE", "--app", "echo"])?.trim() == "green herons");
@@ -201,19 +123,78 @@ impl World {
         Ok(())
     }
 
+    /// An older version refuses a rolling upgrade without harm. Then all machines stop, and start with this one.
+    fn upgrade_together(&self, version: Version) -> Result<()> {
+        let (lab, [first, second, last]) = (&self.database.lab, Site::THREE);
+        let refusal = lab.run(&["upgrade", "--check"])?;
+        ensure!(refusal.code == 1 && refusal.stdout.contains("stop Pontoon on all machines"), "{refusal:?}");
+        lab.upgrade(first, Role::Controller)?;
+        until("the controller to refuse its start", PATIENCE, || {
+            ensure!(self.log_of_controller(first)?.contains("does not start, and has changed no data"));
+            Ok(())
+        })?;
+        lab.downgrade(first, Role::Controller)?;
+        self.until_all_connected()?;
+        self.check(version.level).context("after going back")?;
+
+        let roles = || Site::THREE.into_iter().flat_map(|site| Role::ALL.map(|role| (site, role)));
+        let is_forgotten = |machine: &(Site, Role)| *machine == (last, Role::Agent);
+        roles().filter(|one| !is_forgotten(one)).try_for_each(|(site, role)| lab.stop_role_gently(site, role))?;
+        roles().filter(|one| !is_forgotten(one)).try_for_each(|(site, role)| lab.start_upgraded(site, role))?;
+        until("the forgotten host to be named", PATIENCE, || {
+            let refusal = lab.run(&["app", "create", "early"])?.failed(1)?;
+            ensure!(refusal.contains(&format!("host {last} runs a Pontoon older than")), "{refusal}");
+            Ok(())
+        })?;
+        ensure!(lab.json(&["status"])?["feature_level"] == version.level);
+
+        lab.upgrade(last, Role::Agent)?;
+        [first, second].into_iter().try_for_each(|site| lab.signal(site, Role::Controller, Signal::SIGKILL))?;
+        self.until_all_connected()?;
+        until("the migration", PATIENCE, || lab.ok(&["app", "create", "late"]))?;
+        self.check(pontoon_model::OLDEST_LEVEL).context("after the migration")?;
+        let old_client = lab.run_with(&binary::released(version.name)?, &["app", "list"])?.failed(1)?;
+        ensure!(old_client.contains("install the client of"), "{old_client}");
+        lab.ok(&["upgrade", "--finalize"])?;
+        lab.ok(&["restart", "--app", "echo"])?;
+        self.check(pontoon_model::NEWEST_LEVEL).context("after --finalize")
+    }
+
+    fn log_of_controller(&self, site: Site) -> Result<String> {
+        Ok(fs::read_to_string(self.database.lab.machines.logs(site).join("controller.log"))?)
+    }
+
     /// One machine after the other, as `pontoon upgrade` does.
     fn roll(&self, restart: fn(&Lab, Site, Role) -> Result<()>) -> Result<()> {
         let lab = &self.database.lab;
+        let before = until("one servo on each host", PATIENCE, || self.servos_of_echo())?;
         for site in Site::THREE {
             Role::ALL.into_iter().try_for_each(|role| restart(lab, site, role))?;
-            until(&format!("{site} to be back"), PATIENCE, || {
-                let checked = lab.json(&["upgrade", "--check"])?;
-                let running = checked["running"].as_array().context("no machines")?;
-                ensure!(running.len() == 9 && running.iter().all(|one| one["connected"] == true), "{checked}");
-                Ok(())
-            })?;
+            self.until_all_connected().with_context(|| format!("after the restart of {site}"))?;
         }
+        let after = self.servos_of_echo()?;
+        ensure!(after == before, "a host was lost, since the servos {before:?} are now {after:?}");
         Ok(())
+    }
+
+    /// By host. That of a lost host is replaced.
+    fn servos_of_echo(&self) -> Result<BTreeMap<String, String>> {
+        let servos = self.database.lab.json(&["ps", "--app", "echo"])?;
+        let ready = servos.as_array().context("no servos")?.iter().filter(|servo| servo["state"] == "ready");
+        let by_host = BTreeMap::from_iter(ready.map(|servo| (servo["host"].to_string(), servo["id"].to_string())));
+        ensure!(by_host.len() == Site::THREE.len() && servos[by_host.len()].is_null(), "{servos}");
+        Ok(by_host)
+    }
+
+    fn until_all_connected(&self) -> Result<()> {
+        until("all machines to be connected", PATIENCE, || {
+            // Its exit code says whether this client could upgrade the cluster.
+            let checked: serde_json::Value =
+                serde_json::from_str(&self.database.lab.run(&["upgrade", "--check", "-o", "json"])?.stdout)?;
+            let running = checked["running"].as_array().context("no machines")?;
+            ensure!(running.len() == 9 && running.iter().all(|one| one["connected"] == true), "{checked}");
+            Ok(())
+        })
     }
 
     /// All clients are served, and all that was acknowledged is there.

@@ -225,8 +225,8 @@ fn a_memory_change_and_a_drain_are_switchovers() -> Result<()> {
 
 fn a_rotation_keeps_replication_and_fails_if_the_roles_cannot_be_updated(world: &World) -> Result<()> {
     let database = &world.database;
-    let (lab, rotate) = (&database.lab, ["service", "rotate-password", Database::NAME]);
-    let sql = |statement| lab.ok(&["service", "connect", Database::NAME, "--", "-d", "postgres", "-c", statement]);
+    let (lab, rotate) = (&database.lab, ["db", "rotate-password", Database::NAME]);
+    let sql = |statement| lab.ok(&["db", "connect", Database::NAME, "--", "-d", "postgres", "-c", statement]);
     // Only the script for the roles uses this function.
     sql("ALTER FUNCTION to_regrole(text) RENAME TO hidden")?;
     let said = lab.run(&rotate)?.failed(1)?;
@@ -259,14 +259,14 @@ fn a_single_server_starts_after_a_power_loss_right_after_its_creation(database: 
 
 fn a_single_server_is_converted_under_load_and_back(database: &Database) -> Result<()> {
     let begun = Instant::now();
-    database.lab.ok(&["service", "replicas", Database::NAME, "3"])?;
+    database.lab.ok(&["db", "replicas", Database::NAME, "3"])?;
     database.until_healthy()?;
     let pause = database.ledger.history().longest_pause(begun..Instant::now());
     eprintln!("the conversion paused writes for {pause:.1?}");
     ensure!(pause < SHORT_PAUSE, "writes paused for {pause:.1?}");
     Fault::PowerOff(Primary, Elsewhere).run(database, 0)?;
 
-    database.lab.ok(&["service", "replicas", Database::NAME, "1"])?;
+    database.lab.ok(&["db", "replicas", Database::NAME, "1"])?;
     database.until_served(&Site::THREE)?;
     let loss = database.ledger.loss()?;
     ensure!(loss.is_empty(), "{loss:?}");
@@ -277,7 +277,7 @@ fn a_single_server_is_converted_under_load_and_back(database: &Database) -> Resu
 fn the_service_survives_its_users_and_says_what_they_did() -> Result<()> {
     replicated(|database| {
         let lab = &database.lab;
-        let sql = |statement: &str| lab.ok(&["service", "connect", Database::NAME, "--", "-c", statement]);
+        let sql = |statement: &str| lab.ok(&["db", "connect", Database::NAME, "--", "-c", statement]);
         let until_said = |command: &[&str], part: &str| {
             until(part, PATIENCE, || {
                 let said = lab.run(command)?.stdout;
@@ -418,9 +418,9 @@ fn forcing_a_lagging_standby_loses_commits() -> Result<()> {
         database.take_down_member(current)?;
         lab.heal()?;
         database.ensure_no_commits()?;
-        ensure!(lab.run(&["service", "promote", Database::NAME, "--yes"])?.code != 0, "promoted without --force");
+        ensure!(lab.run(&["db", "failover", Database::NAME, "--yes"])?.code != 0, "promoted without --force");
 
-        let forced = lab.run(&["service", "promote", Database::NAME, "--force", "--yes"])?;
+        let forced = lab.run(&["db", "failover", Database::NAME, "--force", "--yes"])?;
         eprintln!("{}{}", forced.stdout, forced.stderr);
         forced.ok()?;
         database.ledger.until_commit(PATIENCE)?;

@@ -80,7 +80,7 @@ impl Writes {
 fn create(cluster: &Cluster, folder: &Path, args: &[&str]) -> Result<()> {
     let file = folder.join("password");
     fs::write(&file, format!("{PASSWORD}\r\n"))?;
-    cluster.run(&[&["service", "create", "--password-file", &file.to_string_lossy()], args].concat())?.ok().map(drop)
+    cluster.run(&[&["db", "create", "--password-file", &file.to_string_lossy()], args].concat())?.ok().map(drop)
 }
 
 /// Deploys the app with its database `db`, and returns its folder.
@@ -94,13 +94,13 @@ fn ledger(cluster: &Cluster, folder: &Path) -> Result<String> {
     let source = app::write(folder, "ledger", &files)?.to_string_lossy().into_owned();
     cluster.run(&["deploy", &source])?.ok()?;
     create(cluster, folder, &["postgres", "db", "--attach", "ledger"])?;
-    cluster.run(&["service", "connect", "db", "--", "-c", "CREATE TABLE ledger (number bigint)"])?.ok()?;
+    cluster.run(&["db", "connect", "db", "--", "-c", "CREATE TABLE ledger (number bigint)"])?.ok()?;
     Ok(source)
 }
 
 /// The host of a service, and the number of its agent.
 fn host_of(cluster: &Cluster, service: &str) -> Result<(String, usize)> {
-    let host = cluster.json(&["service", "show", service])?["service"]["host"].as_str().context("a host")?.to_owned();
+    let host = cluster.json(&["db", "show", service])?["service"]["host"].as_str().context("a host")?.to_owned();
     let agent = cluster.agents.iter().position(|agent| agent.name().ends_with(&host)).context("its agent")?;
     Ok((host, agent))
 }
@@ -127,12 +127,12 @@ fn postgres_keeps_acknowledged_writes_through_deploys_a_drain_and_a_lost_host() 
     let (mut cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
     let source = ledger(&cluster, folder.path())?;
     let writes = Writes::start(&cluster);
-    let taken = cluster.run(&["service", "create", "mariadb", "other", "--attach", "ledger"])?.failed(1)?;
+    let taken = cluster.run(&["db", "create", "mariadb", "other", "--attach", "ledger"])?.failed(1)?;
     ensure!(
         taken.contains("already has the variable DATABASE_URL") && taken.contains("Nothing was created"),
         "{taken}"
     );
-    let attached = cluster.run(&["service", "destroy", "db", "--yes"])?.failed(1)?;
+    let attached = cluster.run(&["db", "remove", "db", "--yes"])?.failed(1)?;
     ensure!(attached.contains("db is attached to ledger"), "{attached}");
 
     writes.survive(&cluster, &["deploy", &source])?;
@@ -146,15 +146,15 @@ fn postgres_keeps_acknowledged_writes_through_deploys_a_drain_and_a_lost_host() 
     writes.survive(&cluster, &["host", "undrain", &first])?;
 
     let mut store = S3::start(folder.path(), "backups")?;
-    let mut set = cluster.command(&["backups", "set", "s3://backups/home"])?;
+    let mut set = cluster.command(&["backup", "set", "s3://backups/home"])?;
     set.env("AWS_ENDPOINT_URL", store.url()).env("AWS_ACCESS_KEY_ID", "key").env("AWS_SECRET_ACCESS_KEY", "secret");
     ensure!(set.output()?.status.success());
     let dumped = Instant::now();
-    writes.survive(&cluster, &["service", "backup", "db"])?;
+    writes.survive(&cluster, &["db", "backup", "db"])?;
 
     let agent = lose_host_of(&mut cluster, "db")?;
     let lost = Instant::now();
-    let told = cluster.run(&["service", "restore", "db", "--yes"])?.ok()?;
+    let told = cluster.run(&["db", "restore", "db", "--yes"])?.ok()?;
     ensure!(told.contains(&format!("on {first}. Writes after 20")) && told.contains("may be missing"), "{told}");
     let missing = writes.missing(&cluster)?;
     ensure!(!missing.is_empty() && missing.iter().all(|at| (dumped..lost).contains(at)), "{missing:?}");
@@ -168,7 +168,7 @@ fn postgres_keeps_acknowledged_writes_through_deploys_a_drain_and_a_lost_host() 
     ensure!(cluster.agent_data()[agent].join("volumes").join(path).join("postgres/PG_VERSION").exists());
 
     store.kill()?;
-    for args in [&["service", "backup", "db"][..], &["service", "restore", "db", "--yes"]] {
+    for args in [&["db", "backup", "db"][..], &["db", "restore", "db", "--yes"]] {
         let failed = cluster.run(args)?.failed(1)?;
         ensure!(failed.contains("s3://backups/home") && failed.contains("unchanged"), "{failed}");
     }
@@ -185,10 +185,10 @@ fn a_standby_takes_over_from_a_running_primary_and_from_a_lost_one() -> Result<(
     let (mut cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
     ledger(&cluster, folder.path())?;
     let writes = Writes::start(&cluster);
-    writes.survive(&cluster, &["service", "standby", "db", "second"])?;
+    writes.survive(&cluster, &["db", "standby", "db", "second"])?;
     ensure!(host_of(&cluster, "db")? != host_of(&cluster, "second")?);
     // The standby receives nothing while the primary commits more than the sockets between them can hold.
-    let sql = |service: &str, query: &str| cluster.run(&["service", "connect", service, "--", "-Atc", query])?.ok();
+    let sql = |service: &str, query: &str| cluster.run(&["db", "connect", service, "--", "-Atc", query])?.ok();
     let receiver = sql("second", "SELECT pid FROM pg_stat_wal_receiver")?;
     let signal = |name: &str| sql("second", &format!("\\! kill -{name} {}", receiver.trim()));
     signal("STOP")?;
@@ -196,7 +196,7 @@ fn a_standby_takes_over_from_a_running_primary_and_from_a_lost_one() -> Result<(
     let checkpoint = || sql("db", "SELECT checkpoint_lsn FROM pg_control_checkpoint()");
     let before = checkpoint()?;
     thread::scope(|scope| {
-        let promoting = scope.spawn(|| writes.survive(&cluster, &["service", "promote", "second", "--yes"]));
+        let promoting = scope.spawn(|| writes.survive(&cluster, &["db", "failover", "second", "--yes"]));
         let waiting = until("the promotion to begin", PATIENCE, || {
             ensure!(checkpoint()? != before, "the primary has made no checkpoint");
             Ok(())
@@ -209,19 +209,18 @@ fn a_standby_takes_over_from_a_running_primary_and_from_a_lost_one() -> Result<(
         promoting.join().expect("no panic")
     })?;
     ensure!(sql("second", "SELECT count(*) FROM import")?.trim() == "200000");
-    let refused = cluster.run(&["service", "attach", "db", "--app", "ledger", "--replace"])?.failed(1)?;
+    let refused = cluster.run(&["db", "attach", "db", "--app", "ledger", "--replace"])?.failed(1)?;
     ensure!(refused.contains("db was replaced by its standby"), "{refused}");
 
-    writes.survive(&cluster, &["service", "standby", "second", "third"])?;
+    writes.survive(&cluster, &["db", "standby", "second", "third"])?;
     let (replicated, last) = (Instant::now(), writes.acknowledged.lock().unwrap().last().context("a write")?.0);
     until("the standby to catch up", PATIENCE, || {
-        let newest =
-            cluster.run(&["service", "connect", "third", "--", "-Atc", "SELECT max(number) FROM ledger"])?.ok()?;
+        let newest = cluster.run(&["db", "connect", "third", "--", "-Atc", "SELECT max(number) FROM ledger"])?.ok()?;
         ensure!(newest.trim().parse::<u64>()? >= last);
         Ok(())
     })?;
     lose_host_of(&mut cluster, "second")?;
-    let told = cluster.run(&["service", "promote", "third", "--yes"])?.ok()?;
+    let told = cluster.run(&["db", "failover", "third", "--yes"])?.ok()?;
     ensure!(told.contains("without the writes that third has not received"), "{told}");
     ensure!(writes.missing(&cluster)?.iter().all(|at| *at > replicated));
     Ok(())
@@ -249,19 +248,19 @@ fn a_standby_that_misses_the_end_of_the_wal_or_no_longer_follows_is_not_promoted
     ];
     let source = app::write(folder.path(), "abrupt", &files)?.to_string_lossy().into_owned();
     for args in [&["create", &source, "db"][..], &["backup", "db"], &["standby", "db", "second"]] {
-        cluster.run(&[&["service"], args].concat())?.ok()?;
+        cluster.run(&[&["db"], args].concat())?.ok()?;
     }
-    let refused = cluster.run(&["service", "promote", "second", "--yes"])?.failed(1)?;
+    let refused = cluster.run(&["db", "failover", "second", "--yes"])?.failed(1)?;
     ensure!(refused.contains("the last ones did not reach it"), "{refused}");
     until("the primary to serve again", PATIENCE, || {
-        cluster.run(&["service", "connect", "db", "--", "-c", "CREATE TABLE written ()"])?.ok()
+        cluster.run(&["db", "connect", "db", "--", "-c", "CREATE TABLE written ()"])?.ok()
     })?;
 
-    let restored = cluster.run(&["service", "restore", "db", "--yes"])?;
+    let restored = cluster.run(&["db", "restore", "db", "--yes"])?;
     ensure!(restored.code == 0 && restored.stderr.contains("second cannot follow"), "{restored:?}");
-    let refused = cluster.run(&["service", "promote", "second", "--yes"])?.failed(1)?;
+    let refused = cluster.run(&["db", "failover", "second", "--yes"])?.failed(1)?;
     ensure!(refused.contains("second would lose writes, because it does not follow"), "{refused}");
-    cluster.run(&["service", "connect", "db", "--", "-c", "CREATE TABLE still_writable ()"])?.ok().map(drop)
+    cluster.run(&["db", "connect", "db", "--", "-c", "CREATE TABLE still_writable ()"])?.ok().map(drop)
 }
 
 #[test]
@@ -273,7 +272,7 @@ fn a_service_of_ones_own_runs_without_a_scale() -> Result<()> {
     let manifest =
         "[service]\nkind = 'own'\nvariable = 'OWN_URL'\nurl = 'http://{host}'\n[volumes]\ndata = { path = '/data' }\n";
     let source = app::write(folder.path(), "own", &[("Procfile", "server: sleep 600\n"), ("pontoon.toml", manifest)])?;
-    let created = cluster.json(&["service", "create", &source.to_string_lossy(), "own"])?;
+    let created = cluster.json(&["db", "create", &source.to_string_lossy(), "own"])?;
     ensure!(created["state"] == "ready", "{created}");
     Ok(())
 }
@@ -289,14 +288,14 @@ fn mariadb_and_valkey_come_back_from_their_final_backups() -> Result<()> {
     let kinds: [(&str, &[&str], &[&str]); 2] =
         [("mariadb", &["-e", tables], &["-e", "SELECT a FROM v"]), ("valkey", &["set", "a", "kept 🛟"], &["get", "a"])];
     for (kind, write, read) in kinds {
-        let connect = |args: &[&str]| cluster.run(&[&["service", "connect", kind, "--"], args].concat());
+        let connect = |args: &[&str]| cluster.run(&[&["db", "connect", kind, "--"], args].concat());
         create(&cluster, folder.path(), &[kind, kind])?;
         connect(write)?.ok()?;
-        let told = cluster.run(&["service", "destroy", kind, "--yes"])?.ok()?;
+        let told = cluster.run(&["db", "remove", kind, "--yes"])?.ok()?;
         ensure!(told.contains("test restore passed"), "{told}");
-        cluster.run(&["service", "create", kind, kind])?.ok()?;
+        cluster.run(&["db", "create", kind, kind])?.ok()?;
         ensure!(!connect(read)?.stdout.contains("kept"), "a new {kind} is empty");
-        cluster.run(&["service", "restore", kind, "--yes"])?.ok()?;
+        cluster.run(&["db", "restore", kind, "--yes"])?.ok()?;
         let found = connect(read)?.ok()?;
         ensure!(found.contains("kept 🛟"), "{kind}: {found}");
     }

@@ -45,7 +45,7 @@ fn an_app_of_another_site_is_reached_through_its_balancer_and_without_it() -> Re
     until_sent(&load, 200)?;
     load.stop_without_failure()?;
     until("the tunnel to the host to be shown", PATIENCE, || {
-        let network = cluster.run(&["network"])?.ok()?;
+        let network = cluster.run(&["machine", "network"])?.ok()?;
         let has_row = |to: &str, way: &str| {
             let is_it = |line: &&str| line.starts_with("balancer balancer-west") && line.contains(to);
             network.lines().find(is_it).is_some_and(|line| line.contains(way) && !line.contains("ENCRYPTED"))

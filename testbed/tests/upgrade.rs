@@ -295,7 +295,7 @@ fn a_cluster_is_upgraded_node_by_node_with_a_step_back_and_nobody_notices() -> R
     let written = writer.stop()?;
     let tally = load.stop_without_failure()?;
     eprintln!("{} requests were answered; {written:?}", tally.ok);
-    written.check(&cluster.json(&["label", APP])?)
+    written.check(&cluster.json(&["app", "label", APP])?)
 }
 
 fn upgraded(upgrading: &mut Upgrading) -> Result<()> {

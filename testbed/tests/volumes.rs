@@ -77,12 +77,12 @@ fn what_an_app_writes_to_a_volume_outlives_deploys_and_restarts() -> Result<()> 
     ensure!(beside.contains("only one release can use at a time"), "{beside}");
 
     // A destroyed app leaves its volume, until somebody removes that.
-    cluster.run(&["app", "destroy", "diary", "--yes"])?.ok()?;
+    cluster.run(&["app", "remove", "diary", "--yes"])?.ok()?;
     let volumes = cluster.json(&["volume", "list"])?;
     ensure!(volumes[0]["in_use"] == false, "{volumes}");
     let created = cluster.run(&["app", "create", "diary"])?;
     ensure!(created.stderr.contains("diary inherits 1 volume"), "{created:?}");
-    cluster.run(&["app", "destroy", "diary", "--yes"])?.ok()?;
+    cluster.run(&["app", "remove", "diary", "--yes"])?.ok()?;
     until("the volume to be removed", PATIENCE, || {
         cluster.run(&["volume", "remove", "kept", "--yes", "--app", "diary"])?.ok()
     })?;
@@ -249,7 +249,7 @@ fn files_go_in_and_out_of_volumes_and_snapshots() -> Result<()> {
     let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
     let source = diary(folder.path())?;
     let target = tempfile::tempdir()?;
-    cluster.run(&["backups", "set", &target.path().to_string_lossy()])?.ok()?;
+    cluster.run(&["backup", "set", &target.path().to_string_lossy()])?.ok()?;
     cluster.run(&["deploy", &source])?.ok()?;
     let run = |args: &[&str]| cluster.run(&[args, &["--app", "diary"]].concat());
     let local = |name: &str| folder.path().join(name).to_string_lossy().into_owned();

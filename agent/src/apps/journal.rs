@@ -135,7 +135,7 @@ impl Journal {
     }
 }
 
-/// The assignment is stored as it was sent, so that a released agent can read the journal until the cluster's level has risen.
+/// The assignment is stored as it was sent, so that the previous version can read the journal until the cluster's level has risen.
 fn encode(mut memory: Memory) -> Result<Vec<u8>, WireError> {
     if let Some(assignment) = memory.assignment.take() {
         let level = assignment.level;
@@ -146,8 +146,8 @@ fn encode(mut memory: Memory) -> Result<Vec<u8>, WireError> {
 
 fn decode(bytes: &[u8]) -> Result<Memory, WireError> {
     let mut memory: Memory = wire::decode(bytes)?;
-    let received = memory.assignment.map(Assignment::received).transpose();
-    memory.assignment = received.map_err(|_| WireError::Malformed("its assignment has an invalid instruction"))?;
+    let migrated = memory.assignment.iter_mut().try_for_each(pontoon_model::legacy::migrate_assignment);
+    migrated.map_err(|_| WireError::Malformed("its assignment has an invalid instruction"))?;
     Ok(memory)
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use pontoon_kit::{Role, rpc};
 use pontoon_model::{BlobRef, MemoryBytes};
 use pontoon_proto::services::NeighboursClient;
-use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, legacy};
+use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, headers};
 use tonic::Streaming;
 
 use crate::controllers::{Controllers, TransferError};
@@ -42,7 +42,7 @@ impl Neighbours {
         if blob.size < SMALLEST {
             return Ok(false);
         }
-        let answer = self.controllers.ask(blob.digest, legacy::NEIGHBOURS, "any").await.unwrap_or_default();
+        let answer = self.controllers.ask(blob.digest, headers::NEIGHBOURS, "any").await.unwrap_or_default();
         for neighbour in answer.split(',').filter_map(|address| address.parse().ok()) {
             if self.silent().get(&neighbour).is_some_and(|since| since.elapsed() < SILENT_FOR) {
                 continue;

@@ -42,8 +42,6 @@ impl Limits {
     /// A part fits into a blob even if it cannot be compressed.
     pub(crate) const NOW: Self =
         Self { whole: MemoryBytes::mib(32 * 1024), part: MemoryBytes(BlobRef::MAX_SIZE.0 / 2) };
-    /// For agents before feature level 6, which take each part for a file.
-    pub(crate) const RELEASED: Self = Self { whole: BlobRef::MAX_SIZE, part: MemoryBytes(u64::MAX) };
 }
 
 /// Writes the bundle of a saved image, and its parts to files in `folder`. Returns the digest of the bundle, or `None` if all of it together

@@ -12,7 +12,7 @@ use pontoon_proto::blobs::PART_BYTES;
 use pontoon_proto::drills;
 use pontoon_proto::services::{Neighbours, NeighboursServer};
 use pontoon_proto::{
-    BlobPart, BlobRequest, MAX_MESSAGE_BYTES, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest, legacy,
+    BlobPart, BlobRequest, MAX_MESSAGE_BYTES, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest, headers,
 };
 use pontoon_relay::SERVO_PROTOCOL;
 use tokio::net::{TcpListener, TcpStream};
@@ -134,7 +134,7 @@ impl Server {
         host: &str,
         to: &mpsc::Sender<Result<BlobPart, Status>>,
     ) -> Result<(), Status> {
-        self.controllers.ask(digest, legacy::FOR_HOST, host).await.map_err(Status::permission_denied)?;
+        self.controllers.ask(digest, headers::FOR_HOST, host).await.map_err(Status::permission_denied)?;
         let push = async |part| {
             let pushed = to.send_timeout(Ok(part), STALLED).await;
             pushed.map_err(|_| Status::cancelled("the other host stopped reading"))

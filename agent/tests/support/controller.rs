@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use futures_util::{Stream, StreamExt};
 use pontoon_kit::{Authority, Credentials, KeyId, Role, Trust, rpc, tls};
 use pontoon_model::*;
-use pontoon_proto::legacy;
+use pontoon_proto::headers;
 use pontoon_proto::services::{Agents, AgentsServer};
 use pontoon_proto::*;
 use tokio::sync::{broadcast, mpsc, watch};
@@ -43,8 +43,6 @@ pub struct Heard {
 
 #[derive(Clone)]
 struct Service {
-    /// Whether it is of the first release, which names no level and reads no optional messages.
-    is_first_release: bool,
     heard: Arc<Mutex<Heard>>,
     assignment: watch::Sender<Option<Assignment>>,
     directives: broadcast::Sender<AgentDirective>,
@@ -59,17 +57,8 @@ pub struct Controller {
 
 impl Controller {
     pub async fn start(authority: &Authority) -> Self {
-        Self::start_as(authority, false).await
-    }
-
-    pub async fn start_first_release(authority: &Authority) -> Self {
-        Self::start_as(authority, true).await
-    }
-
-    async fn start_as(authority: &Authority, is_first_release: bool) -> Self {
         let credentials = Credentials::new(authority.issue(Role::Controller, "c1").unwrap()).unwrap();
         let service = Service {
-            is_first_release,
             heard: Arc::default(),
             assignment: watch::Sender::new(None),
             directives: broadcast::Sender::new(16),
@@ -104,7 +93,7 @@ impl Controller {
         self.service.assignment.send_modify(|assignment| {
             let generation = assignment.as_ref().map_or(1, |old| old.generation + 1);
             let host = HostName::new("h1").unwrap();
-            let level = if self.service.is_first_release { 3 } else { NEWEST_LEVEL };
+            let level = NEWEST_LEVEL;
             *assignment = Some(Assignment { host, generation, servos, builds, level }.for_level(level).unwrap());
         });
     }
@@ -192,7 +181,7 @@ impl Agents for Service {
         request: Request<Streaming<AgentMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let peer = rpc::caller(&request, Role::Agent)?;
-        let level = session::level_of(request.metadata());
+        let level = session::level_of(request.metadata()).unwrap();
         let mut messages = request.into_inner();
         let (sender, receiver) = mpsc::channel(16);
         let service = self.clone();
@@ -224,11 +213,7 @@ impl Agents for Service {
                 }
             }
         });
-        let mut response = session::response(receiver, level);
-        if self.is_first_release {
-            response.metadata_mut().clear();
-        }
-        Ok(response)
+        Ok(session::response(receiver, level))
     }
 
     async fn get_blob(&self, request: Request<BlobRequest>) -> Result<Response<Self::GetBlobStream>, Status> {
@@ -238,13 +223,13 @@ impl Agents for Service {
             answer.metadata_mut().insert(header, value.parse().unwrap());
             Ok(answer)
         };
-        if headers.contains_key(legacy::NEIGHBOURS) {
+        if headers.contains_key(headers::NEIGHBOURS) {
             let addresses = self.heard.lock().unwrap().neighbours.iter().map(SocketAddr::to_string).collect::<Vec<_>>();
-            return answer(legacy::NEIGHBOURS, &addresses.join(","));
+            return answer(headers::NEIGHBOURS, &addresses.join(","));
         }
-        if let Some(host) = headers.get(legacy::FOR_HOST).map(|host| host.to_str().unwrap()) {
+        if let Some(host) = headers.get(headers::FOR_HOST).map(|host| host.to_str().unwrap()) {
             return match self.heard.lock().unwrap().trusted.contains(host) {
-                true => answer(legacy::FOR_HOST, host),
+                true => answer(headers::FOR_HOST, host),
                 false => Err(Status::permission_denied("it needs no such blob")),
             };
         }
@@ -300,11 +285,6 @@ impl Agents for Service {
 
 impl Service {
     fn hear(&self, message: AgentMessage, peer: &str) {
-        if self.is_first_release {
-            use AgentMessage::{BuildEnded, OpenPorts, Usage};
-            let is_optional = matches!(message, OpenPorts { .. } | BuildEnded { .. } | Usage { .. });
-            assert!(!is_optional && wire::level_of(&message) == 1, "this controller does not say that it reads it");
-        }
         let mut heard = self.heard.lock().unwrap();
         match message {
             AgentMessage::Hello(hello) => {

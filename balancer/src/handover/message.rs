@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[wire(kind = 804, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum HandoverRequest {
-    /// Asks for the listening sockets.
+    /// Refused. It only keeps the numbers of the others.
     Take {
         /// Must match the running balancer: two balancers on one data folder are a mistake.
         name: BalancerName,
@@ -22,9 +22,7 @@ pub(super) enum HandoverRequest {
     Written,
     /// Asks the running process to start a successor and hand over to it.
     Reload,
-    /// Like [`Self::Take`], but also asks for the sockets of TCP ports ([`Purpose::Port`]) after [`Self::Prepared`].
-    /// Earlier versions close the connection and must be asked with [`Self::Take`]. They also do not know that purpose,
-    /// so a process that asks with [`Self::Take`] never gets such sockets.
+    /// Asks for the sockets. Those of TCP ports ([`Purpose::Port`]) follow after [`Self::Prepared`].
     TakeWithPorts { name: BalancerName },
 }
 

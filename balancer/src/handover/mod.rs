@@ -38,10 +38,7 @@ mod tests {
     use pontoon_model::{BalancerName, RouteVersion};
     use pontoon_proto::BalancerAck;
     use tempfile::TempDir;
-    use tokio::net::{UnixListener, UnixStream};
 
-    use super::channel::Channel;
-    use super::message::{HandoverReply, HandoverRequest};
     use super::*;
     use crate::listen::bind;
 
@@ -87,52 +84,5 @@ mod tests {
         assert!(ports.iter().all(|(purpose, _)| *purpose == Purpose::Port));
         let got: Vec<_> = ports.iter().map(|(_, socket)| socket.local_addr().unwrap()).collect();
         assert_eq!(got, wanted);
-    }
-
-    #[tokio::test]
-    async fn a_successor_of_an_earlier_version_gets_no_port() {
-        let folder = TempDir::new().unwrap();
-        let (mut handover_socket, _lock) = handover_socket(folder.path());
-        let giving = async {
-            let successor = handover_socket.successor().await;
-            successor.hand_over(ACK, vec![socket()]).await.unwrap()
-        };
-        let takeover = async {
-            let mut channel = Channel::new(UnixStream::connect(folder.path().join(SOCKET)).await.unwrap());
-            channel.send(&HandoverRequest::Take { name: name() }, &[]).await.unwrap();
-            let purposes = vec![Purpose::Lock, Purpose::Plain];
-            assert_eq!(
-                channel.receive::<HandoverReply>().await.unwrap(),
-                HandoverReply::Sockets { purposes, more: false }
-            );
-            channel.send(&HandoverRequest::Prepared, &[]).await.unwrap();
-            assert_eq!(channel.receive::<HandoverReply>().await.unwrap(), HandoverReply::Serve { ack: ACK });
-            channel.send(&HandoverRequest::Serving, &[]).await.unwrap();
-        };
-        tokio::join!(giving, takeover);
-    }
-
-    #[tokio::test]
-    async fn a_predecessor_of_an_earlier_version_is_asked_without_ports() {
-        let folder = TempDir::new().unwrap();
-        let lock = FolderLock::try_take(folder.path()).unwrap();
-        let listener = UnixListener::bind(folder.path().join(SOCKET)).unwrap();
-        let running = async {
-            // The first request, which it cannot read.
-            drop(listener.accept().await.unwrap());
-            let mut channel = Channel::new(listener.accept().await.unwrap().0);
-            assert_eq!(channel.receive::<HandoverRequest>().await.unwrap(), HandoverRequest::Take { name: name() });
-            let sockets = HandoverReply::Sockets { purposes: vec![Purpose::Lock], more: false };
-            use std::os::fd::AsFd as _;
-            channel.send(&sockets, &[lock.file().as_fd()]).await.unwrap();
-            assert_eq!(channel.receive::<HandoverRequest>().await.unwrap(), HandoverRequest::Prepared);
-            channel.send(&HandoverReply::Serve { ack: ACK }, &[]).await.unwrap();
-        };
-        let takeover = async {
-            let (mut takeover, _given) = Takeover::begin(folder.path(), &name()).await.unwrap().unwrap();
-            let (ack, ports) = takeover.prepared().await.unwrap();
-            assert_eq!((ack, ports.len()), (ACK, 0));
-        };
-        tokio::join!(running, takeover);
     }
 }

@@ -55,7 +55,6 @@ struct Shared {
 pub(crate) struct Successor {
     channel: Channel,
     /// Whether it can also take the sockets of TCP ports.
-    takes_ports: bool,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -136,8 +135,7 @@ impl Shared {
         }
         let mut channel = Channel::new(stream);
         let handled = match channel.receive_within(REPLY_TIMEOUT).await {
-            Ok(HandoverRequest::Take { name }) => self.give(channel, name, false).await,
-            Ok(HandoverRequest::TakeWithPorts { name }) => self.give(channel, name, true).await,
+            Ok(HandoverRequest::TakeWithPorts { name }) => self.give(channel, name).await,
             Ok(HandoverRequest::Reload) => {
                 let Self { offer, respawn, taken_over, .. } = self;
                 // Releases the sockets, so that the successor alone holds them.
@@ -152,7 +150,7 @@ impl Shared {
         }
     }
 
-    async fn give(self, mut channel: Channel, name: BalancerName, takes_ports: bool) -> Result<(), HandoverError> {
+    async fn give(self, mut channel: Channel, name: BalancerName) -> Result<(), HandoverError> {
         if name != self.offer.name {
             let why = format!("it is balancer {}, not {name}", self.offer.name);
             return channel.send(&HandoverReply::Refused { why }, &[]).await;
@@ -172,7 +170,7 @@ impl Shared {
         let Self { offer, successors, .. } = self;
         drop(offer);
         // Fails if this process is stopping.
-        successors.send(Successor { channel, takes_ports, _permit: permit }).await.map_err(|_| HandoverError::Closed)
+        successors.send(Successor { channel, _permit: permit }).await.map_err(|_| HandoverError::Closed)
     }
 }
 
@@ -195,10 +193,8 @@ impl Successor {
     /// are passed last, because they change with the table, and that is frozen now. Returns once the new process
     /// serves.
     pub(crate) async fn hand_over(mut self, ack: BalancerAck, ports: Vec<TcpListener>) -> Result<Link, HandoverError> {
-        if self.takes_ports {
-            let all: Vec<_> = ports.iter().map(|socket| (Purpose::Port, socket.as_fd())).collect();
-            send_sockets(&self.channel, &all).await?;
-        }
+        let all: Vec<_> = ports.iter().map(|socket| (Purpose::Port, socket.as_fd())).collect();
+        send_sockets(&self.channel, &all).await?;
         // Closed here, they stay open in the new process.
         drop(ports);
         self.channel.send(&HandoverReply::Serve { ack }, &[]).await?;

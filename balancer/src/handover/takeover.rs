@@ -34,18 +34,9 @@ impl Takeover {
         folder: &Path,
         name: &BalancerName,
     ) -> Result<Option<(Self, InheritedState)>, BalancerError> {
-        // Earlier versions cannot read the first request and close the connection.
-        for request in
-            [HandoverRequest::TakeWithPorts { name: name.clone() }, HandoverRequest::Take { name: name.clone() }]
-        {
-            // The process is stopping, is of a version without handover, or the path is too long for a socket.
-            let Ok(stream) = UnixStream::connect(folder.join(SOCKET)).await else { return Ok(None) };
-            match Self::ask(Channel::new(stream), &request, folder).await {
-                Err(BalancerError::Handover(HandoverError::Closed)) => {}
-                taken => return taken.map(Some),
-            }
-        }
-        Err(HandoverError::Closed.into())
+        // The process is stopping, or the path is too long for a socket.
+        let Ok(stream) = UnixStream::connect(folder.join(SOCKET)).await else { return Ok(None) };
+        Self::ask(Channel::new(stream), &HandoverRequest::TakeWithPorts { name: name.clone() }, folder).await.map(Some)
     }
 
     async fn ask(

@@ -255,7 +255,7 @@ async fn a_controller_of_another_cluster_is_refused() {
 #[tokio::test]
 async fn requests_are_reported_to_controllers_that_support_it_and_can_be_tailed() {
     let authority = Authority::create().unwrap();
-    let mut controller = Controller::start_with(&authority, true).await;
+    let mut controller = Controller::start(&authority).await;
     let fixture = Fixture::with_controllers(authority, vec![controller.address]).await;
     let servo = Servo::answering("hi").await;
     let mut session = controller.session().await;

@@ -35,7 +35,7 @@ pub fn run() -> Result<()> {
         machines.on(near, &publish)?;
 
         // Without TLS, which would make the direct connection slower, too.
-        let url = format!("{}?sslmode=disable", lab.ok(&["service", "url", Database::NAME])?.trim());
+        let url = format!("{}?sslmode=disable", lab.ok(&["db", "url", Database::NAME])?.trim());
         let (user, _) = url.rsplit_once('@').context("the URL has no user")?;
         let name = url.rsplit('/').next().unwrap_or_default();
         let pgbench = |site, network: &str, server: Option<&str>, options: &str| {

@@ -109,10 +109,10 @@ pub fn commit() -> Result<()> {
 pub fn restore() -> Result<()> {
     Database::run(Options::measured(), 3, |database| {
         let (lab, mut lost, mut known) = (&database.lab, Vec::new(), Default::default());
-        lab.ok(&["backups", "set", Lab::SHARE])?;
+        lab.ok(&["backup", "set", Lab::SHARE])?;
         for run in 0..RUNS as u64 {
             database.until_healthy()?;
-            lab.ok(&["service", "backup", Database::NAME])?;
+            lab.ok(&["db", "backup", Database::NAME])?;
             // Longer than the goal, and at different points of the archive's cycle.
             sleep(Duration::from_secs(65 + 20 * run));
             let destroyed = Instant::now();
@@ -123,7 +123,7 @@ pub fn restore() -> Result<()> {
             }
             Site::THREE.into_iter().try_for_each(|site| lab.start_role(site, Role::Agent))?;
             lab.until_hosts_up()?;
-            eprintln!("{}", lab.ok(&["service", "restore", Database::NAME, "--latest", "--yes"])?);
+            eprintln!("{}", lab.ok(&["db", "restore", Database::NAME, "--latest", "--yes"])?);
             database.until_healthy()?;
             let missing = database.ledger.loss()?.acknowledged;
             let new = &missing - &known;

@@ -67,7 +67,7 @@ pub(crate) fn run() -> Result<()> {
     cluster
         .run(&["dashboard", "on", &format!("pontoon.localhost:{}", cluster.listen_tls[0].port()), "--behind-proxy"])?
         .ok()?;
-    cluster.run(&["access", "members", "on", "--app", "closed"])?.ok()?;
+    cluster.run(&["http", "auth", "members", "on", "--app", "closed"])?.ok()?;
     let (address, pid) = (cluster.listen[0], cluster.balancers[0].pid().context("no balancer")?);
     let cookie = sign_in(
         &cluster,

@@ -70,7 +70,7 @@ impl Scene {
         let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
         let mut scene = Self { cluster, kind, folder, volume: PathBuf::new() };
         fs::create_dir(scene.path("ours"))?;
-        scene.cluster.run(&["backups", "set", &scene.path("ours").to_string_lossy()])?.ok()?;
+        scene.cluster.run(&["backup", "set", &scene.path("ours").to_string_lossy()])?.ok()?;
         scene.deploy(1, 100)?;
         let shown = scene.cluster.json(&["volume", "show", "--app", kind])?;
         let path =

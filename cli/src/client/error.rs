@@ -62,9 +62,6 @@ pub enum ClientError {
         /// From the controller.
         message: String,
     },
-    /// The controllers know neither the endpoint nor the field of terminal sessions.
-    #[error("the controllers run an older Pontoon without terminals; upgrade them")]
-    NoTerminals,
     /// The response is not from a Pontoon controller.
     #[error("{url} answered {status} to {what}, which is not a response of a Pontoon controller: {hint}")]
     Foreign { url: String, status: u16, what: String, hint: &'static str },
@@ -148,7 +145,6 @@ impl ClientError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused { code, .. } => Some(*code),
-            Self::NoTerminals => Some(ErrorCode::Invalid),
             Self::Unavailable { .. } => Some(ErrorCode::Unavailable),
             _ => None,
         }

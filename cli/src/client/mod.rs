@@ -5,7 +5,6 @@ mod error;
 mod event_stream;
 mod known_urls;
 mod log_stream;
-pub(crate) mod released;
 mod service;
 mod terminal;
 pub(crate) mod tls;
@@ -22,7 +21,6 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use pontoon_api::builds::source::DOWNLOAD_TIMEOUT;
 use pontoon_api::endpoint::client::Request;
-use pontoon_api::machines::early_raise::{self, RAISED_HEADER};
 use pontoon_api::{CONTROLLERS_HEADER, Endpoint, STALE_HEADER};
 use pontoon_kit::Backoff;
 use reqwest::{Response, StatusCode};
@@ -360,9 +358,6 @@ impl Client {
             error => error,
         })?;
         self.known_urls.update(url, response.headers());
-        if let Some(level) = response.headers().get(RAISED_HEADER).and_then(|level| level.to_str().ok()) {
-            output::note(&format!("note: {}", early_raise::notice(level)));
-        }
         Ok(response)
     }
 

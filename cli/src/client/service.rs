@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
-use pontoon_api::{ErrorCode, call};
+use pontoon_api::call;
 use pontoon_model::AppName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -13,7 +13,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_tungstenite::tungstenite::Message;
 
 use super::terminal::WebSocket;
-use super::{Client, ClientError, released};
+use super::{Client, ClientError};
 
 const READ_BYTES: usize = 64 * 1024;
 /// Both sides ping, so that one that is not reading, because its receiver is slow, still shows that it is there.
@@ -25,13 +25,9 @@ pub struct ServiceSocket(WebSocket);
 
 impl Client {
     pub async fn connect_to_service(&self, service: &AppName) -> Result<ServiceSocket, ClientError> {
-        match self.open_websocket(call::connect_to_service(service).into_request(), self.retry_window).await {
-            Err(error) if released::lacks_endpoint(&error) => Err(ClientError::Refused {
-                code: ErrorCode::Invalid,
-                message: "the controllers run an older Pontoon, which forwards no connections; upgrade them".to_owned(),
-            }),
-            opened => opened.map(|(socket, _)| ServiceSocket(socket)),
-        }
+        let (socket, _) =
+            self.open_websocket(call::connect_to_service(service).into_request(), self.retry_window).await?;
+        Ok(ServiceSocket(socket))
     }
 }
 

@@ -17,7 +17,7 @@ use tokio_tungstenite::tungstenite::handshake::client::generate_key;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
-use super::{Client, ClientError, Outgoing, broken, released};
+use super::{Client, ClientError, Outgoing, broken};
 
 /// Packets that are not sent yet.
 const QUEUE: usize = 4;
@@ -61,9 +61,7 @@ impl Client {
         retry_window: Option<Duration>,
     ) -> Result<TerminalSocket, ClientError> {
         let request = call::open_terminal(app, servo).into_request();
-        let opened = self.open_websocket(request, retry_window.unwrap_or(self.retry_window)).await;
-        let (socket, url) =
-            opened.map_err(|error| if released::lacks_endpoint(&error) { ClientError::NoTerminals } else { error })?;
+        let (socket, url) = self.open_websocket(request, retry_window.unwrap_or(self.retry_window)).await?;
         let (mut sink, messages) = socket.split();
         let (packets, mut queue) = mpsc::channel::<Packet>(QUEUE);
         let first = Message::text(serde_json::to_string(opening).expect("bodies of the API have string keys only"));

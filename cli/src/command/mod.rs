@@ -75,7 +75,7 @@ enum Other {
     Dev(dev::DevArgs),
     /// Needs the full Pontoon; this binary is only the client
     #[cfg(not(feature = "server"))]
-    #[command(name = "dev", aliases = ["agent", "restore", "setup"], hide = true, disable_help_flag = true)]
+    #[command(name = "dev", aliases = ["agent", "setup"], hide = true, disable_help_flag = true)]
     ServerOnly(ServerOnly),
     /// Print the version and its commit
     Version,

@@ -13,7 +13,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::network::{NetStreamAppend, NetTransferLeader, NetVote, RPCOption};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft::vote::{RaftLeaderId, RaftVote};
+use pontoon_core::command::RaiseFeatureLevel;
 use pontoon_core::command::{ChangeEnv, ChangeLabels, CreateApp, DestroyApp};
+use pontoon_core::level;
 use pontoon_core::{Command, KeyedCommand, RejectedKind, Reply};
 use pontoon_kit::{Authority, Credentials, Role, rpc, tls};
 use pontoon_model::{AppName, ControllerId, IdempotencyKey, Secret};
@@ -248,7 +250,7 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Self {
-        Self::start_reading(pontoon_core::level::NEWEST).await
+        Self::start_reading(level::NEWEST).await
     }
 
     /// Starts controllers that report `level` as the highest feature level they support.
@@ -851,77 +853,76 @@ async fn a_linearizable_read_of_any_controller_sees_what_was_written_through_ano
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_raises_the_feature_level_when_all_can_read_the_next() {
-    let cluster = Cluster::start_reading(1).await;
+async fn a_new_cluster_accepts_no_command_while_a_member_is_older_than_the_previous_version() {
+    let cluster = Cluster::start_reading(level::OLDEST - 1).await;
     let leader = cluster.leader().await;
     let follower = cluster.consensus((leader + 1) % 3).proposer();
-    follower.propose(create("a")).await.unwrap();
-    // Each waits for the level before it is refused.
-    let refusal = async |at| cluster.consensus(at).proposer().propose(label("x")).await.unwrap_err();
-    let refusals = futures_util::future::join_all((0..3).map(&refusal)).await;
-    for (at, refused) in refusals.iter().enumerate() {
-        let ProposeError::NeedsLevel { reason } = refused else { panic!("{refused:?}") };
-        let named = |at: usize| reason.contains(cluster.members[at].name.as_str());
-        // Each controller can support a higher level itself, as far as it knows.
-        assert!(named((at + 1) % 3) && named((at + 2) % 3), "{reason}");
-    }
-    assert_eq!(cluster.consensus(leader).feed().snapshot().feature_level(), 1);
-    cluster.fakes.readable.store(pontoon_core::level::NEWEST, Ordering::Relaxed);
-    follower.propose(label("x")).await.unwrap();
-    let mut feed = cluster.consensus(leader).feed();
-    let raised = async {
-        while feed.snapshot().feature_level() < pontoon_core::level::NEWEST {
-            feed.changed().await;
-        }
-    };
-    tokio::time::timeout(BOUND, raised).await.expect("the newest level");
+    let refused = follower.propose(create("a")).await.unwrap_err().to_string();
+    assert!(refused.contains("older than the previous version"), "{refused}");
+    assert_eq!(cluster.consensus(leader).feed().snapshot().feature_level(), level::FIRST);
+    cluster.fakes.readable.store(level::NEWEST, Ordering::Relaxed);
+    let (_, index) = follower.propose(create("a")).await.unwrap();
+    assert_eq!(cluster.consensus(leader).feed().at(index).await.feature_level(), level::NEWEST);
     cluster.shut_down().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_feature_level_rises_to_a_given_one_once_all_members_can_read_that() {
-    let cluster = Cluster::start_reading(3).await;
-    let follower = cluster.consensus((cluster.leader().await + 1) % 3);
-    follower.proposer().propose(create("a")).await.unwrap();
-    let (_, index) = follower.proposer().propose(label("x")).await.unwrap();
-    follower.feed().at(index).await;
+async fn data_of_an_older_version_is_migrated_once_no_older_machine_runs() {
+    let cluster = Cluster::start_reading(level::OLDEST - 1).await;
+    let leader = cluster.consensus(cluster.leader().await);
+    let (_, index) = leader.proposer().propose(RaiseFeatureLevel { to: 2 }.into()).await.unwrap();
+    let mut feed = leader.feed();
+    feed.at(index).await;
+    let older_member = leader.levels().check_older_members().await.unwrap_err();
+    assert!(older_member.contains("Stop Pontoon on all machines"), "{older_member}");
 
-    cluster.fakes.readable.store(4, Ordering::Relaxed);
-    let refused = follower.levels().raise_to(5, Vec::new()).await.unwrap_err().to_string();
-    assert!(refused.contains("from 3 to 5, which is held back by controller"), "{refused}");
-    cluster.fakes.readable.store(pontoon_core::level::NEWEST, Ordering::Relaxed);
-    for needed in [5, 4] {
-        let index = follower.levels().raise_to(needed, Vec::new()).await.unwrap();
-        assert_eq!(follower.feed().at(index).await.feature_level(), 5);
+    cluster.fakes.readable.store(level::NEWEST, Ordering::Relaxed);
+    let refusal = async || leader.proposer().propose(create("a")).await.unwrap_err().to_string();
+    let named = async { while !refusal().await.contains("host attic runs a Pontoon older than") {} };
+    let connecting = async {
+        loop {
+            (0..3).for_each(|at| cluster.consensus(at).levels().note_older_machine("host attic".into()));
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    tokio::select! {
+        named = tokio::time::timeout(2 * BOUND, named) => named.expect("the host is named"),
+        never = connecting => never,
     }
+    assert_eq!(feed.snapshot().feature_level(), 2);
+
+    let migrated = async { while feed.changed().await.feature_level() < level::OLDEST {} };
+    tokio::time::timeout(2 * BOUND, migrated).await.expect("the migration");
+    leader.proposer().propose(create("a")).await.unwrap();
+    assert_eq!(feed.snapshot().feature_level(), level::OLDEST);
     cluster.shut_down().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_an_upgrade_the_feature_level_stays_until_it_is_raised_by_hand() {
-    let cluster = Cluster::start_reading(3).await;
+    let cluster = Cluster::start_reading(level::OLDEST).await;
     let leader = cluster.leader().await;
     let follower = cluster.consensus((leader + 1) % 3);
     follower.proposer().propose(create("a")).await.unwrap();
     let (_, index) = follower.proposer().propose(label("x")).await.unwrap();
-    assert_eq!(follower.feed().at(index).await.feature_level(), 3);
+    assert_eq!(follower.feed().at(index).await.feature_level(), level::OLDEST);
     let refused = follower.levels().raise_now().await.unwrap_err().to_string();
-    assert!(refused.contains("stays 3: held back by controller"), "{refused}");
+    assert!(refused.contains("stays 7: held back by controller"), "{refused}");
 
-    cluster.fakes.readable.store(pontoon_core::level::NEWEST, Ordering::Relaxed);
+    cluster.fakes.readable.store(level::NEWEST, Ordering::Relaxed);
     // It waits for longer than the leader does between two checks.
-    let newer = pontoon_core::command::CancelDeployment { app: name("a"), deployment: pontoon_model::DeploymentId(1) };
+    let newer = pontoon_core::command::AwaitDomain { app: name("a"), domain: "a.example".parse().unwrap() };
     let refused = follower.proposer().propose(newer.into()).await.unwrap_err().to_string();
-    assert!(refused.contains("the cluster is at 3") && refused.contains("upgrade --finalize"), "{refused}");
+    assert!(refused.contains("the cluster is at 7") && refused.contains("upgrade --finalize"), "{refused}");
     for _ in 0..2 {
         let index = follower.levels().raise_now().await.unwrap();
-        assert_eq!(follower.feed().at(index).await.feature_level(), pontoon_core::level::NEWEST);
+        assert_eq!(follower.feed().at(index).await.feature_level(), level::NEWEST);
     }
 
     // Only the others are upgraded once more.
-    cluster.fakes.readable.store(pontoon_core::level::NEWEST + 1, Ordering::Relaxed);
+    cluster.fakes.readable.store(level::NEWEST + 1, Ordering::Relaxed);
     let refused = follower.levels().raise_now().await.unwrap_err().to_string();
-    assert!(refused.contains(&format!("supports level {})", pontoon_core::level::NEWEST)), "{refused}");
+    assert!(refused.contains(&format!("supports level {})", level::NEWEST)), "{refused}");
     cluster.shut_down().await;
 }
 

@@ -166,8 +166,14 @@ impl Consensus {
             batcher: batcher.clone(),
         };
         let proposer = Proposer::new(id, batcher, leadership.clone(), peers.clone());
-        let levels =
-            Levels { id, raft: raft.clone(), feed: feed.clone(), peers: peers.clone(), proposer: proposer.clone() };
+        let levels = Levels {
+            id,
+            raft: raft.clone(),
+            feed: feed.clone(),
+            peers: peers.clone(),
+            proposer: proposer.clone(),
+            blockers: held_back,
+        };
         let membership = MembershipQueue::start(
             raft.clone(),
             leadership.clone(),
@@ -179,7 +185,7 @@ impl Consensus {
         let yielding = handover::yield_when_full(raft.clone(), log.disk_health(), leadership.clone(), pace.clone());
         let compacting = compact(raft.clone(), log.clone(), snapshots.clone(), config.compaction);
         let background = CancellationToken::new();
-        let raising = levels.clone().run(leadership.clone(), held_back);
+        let raising = levels.clone().run(leadership.clone());
         runtime::spawn(background.clone().run_until_cancelled_owned(raising));
         runtime::spawn(background.clone().run_until_cancelled_owned(measuring.run()));
         let ticking = drive_ticks(raft.clone(), network.clone(), heard.clone(), pace.clone());

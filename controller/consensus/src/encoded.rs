@@ -1,7 +1,7 @@
 //! A command as it is stored in an entry: encoded once, by the controller that accepts it.
 
 use bytes::Bytes;
-use pontoon_core::KeyedCommand;
+use pontoon_core::{Command, KeyedCommand, level};
 use pontoon_model::IdempotencyKey;
 use pontoon_model::wire::WireError;
 
@@ -15,16 +15,24 @@ pub(super) struct Encoded {
     level: u32,
 }
 
+/// A cluster that is new, or not migrated yet, does nothing but raise its level.
+fn needed_level(command: &Command) -> u32 {
+    match command {
+        Command::RaiseFeatureLevel(_) => level::FIRST,
+        _ => command.level().max(level::OLDEST),
+    }
+}
+
 impl Encoded {
     pub(super) fn new(stamped: &KeyedCommand) -> Result<Self, WireError> {
-        Ok(Self { bytes: stamped.encode()?.into(), level: stamped.command.level() })
+        Ok(Self { bytes: stamped.encode()?.into(), level: needed_level(&stamped.command) })
     }
 
     /// Takes a command from another controller. It is decoded as a check: an invalid one would stop every controller
     /// that applies it.
     pub(super) fn check(bytes: Bytes) -> Result<Self, WireError> {
         let stamped = KeyedCommand::decode(&bytes)?;
-        Ok(Self { bytes, level: stamped.command.level() })
+        Ok(Self { bytes, level: needed_level(&stamped.command) })
     }
 
     /// The same command with another key.

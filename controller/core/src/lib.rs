@@ -22,6 +22,7 @@ pub mod entry;
 mod git_sync;
 pub mod level;
 mod machines;
+mod migration;
 mod observability;
 pub mod operations;
 mod outcome;

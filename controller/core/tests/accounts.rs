@@ -98,7 +98,7 @@ fn an_invitation_expires_for_passwords_and_for_single_sign_on() {
 fn a_new_invitation_has_only_its_own_roles() {
     for wait in [1, 61] {
         let mut world = world();
-        world.apply(RaiseFeatureLevel { to: pontoon_core::level::FRESH_INVITATIONS }).unwrap();
+        world.apply(RaiseFeatureLevel { to: 6 }).unwrap();
         world.invite("guest", true);
         world.tick(Duration::from_secs(wait));
         let link = world.invite("guest", false);

@@ -2,7 +2,7 @@
 
 use pontoon_core::command::*;
 use pontoon_core::data::volumes::{Disposal, disposal, schedule};
-use pontoon_core::{RejectedKind, State, level};
+use pontoon_core::{RejectedKind, State};
 use pontoon_model::*;
 
 use crate::common::{World, refused};
@@ -37,7 +37,7 @@ fn of_file(state: &State, path: &str) -> Disposal {
 fn a_restored_cluster_deletes_nothing_of_its_predecessor_until_it_takes_over() {
     // The backup is of a released version.
     let mut world = World::new();
-    (2..level::BACKUP_WRITERS).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+    (2..6).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
     set_target(&mut world);
     let stored = StoredBackup { name: "home.backup".into(), at: world.now, size: 1 };
     world.apply(NoteBackup { stored: Some(stored), trouble: None }).unwrap();
@@ -65,9 +65,9 @@ fn volumes_go_to_a_new_target_every_hour_and_to_an_earlier_one_as_before() {
     assert_eq!(every(&world), 3_600);
 
     let mut world = World::new();
-    (2..level::RESCUE).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+    (2..6).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
     set_target(&mut world);
-    world.apply(RaiseFeatureLevel { to: level::RESCUE }).unwrap();
+    world.apply(RaiseFeatureLevel { to: 6 }).unwrap();
     set_target(&mut world);
     assert_eq!(every(&world), 86_400);
 }

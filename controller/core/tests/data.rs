@@ -247,7 +247,7 @@ fn at_level_6_snapshots_on_request_push_out_each_other_but_no_scheduled_one() {
     snapshot_after(&mut world, 48 * 60, false);
     assert_eq!(numbers(&world), [5, 6, 7]);
 
-    world.apply(RaiseFeatureLevel { to: level::RULES }).unwrap();
+    world.apply(RaiseFeatureLevel { to: pontoon_core::level::OLDEST }).unwrap();
     set_schedule(&mut world, 1, 2);
     (0..4).for_each(|_| snapshot_after(&mut world, 1, true));
     assert_eq!(numbers(&world), [5, 6, 7, 10, 11]);

@@ -11,7 +11,7 @@ const NEXT: SealingKeyId = SealingKeyId(2);
 fn world() -> World {
     let mut world = World::with_apps();
     let mut level = world.state.feature_level();
-    while level < pontoon_core::level::SEALING {
+    while level < 3 {
         level += 1;
         world.apply(RaiseFeatureLevel { to: level }).unwrap();
     }

@@ -286,7 +286,7 @@ fn a_quota_counts_previews_hooks_one_offs_and_what_a_failure_restores() {
 #[test]
 fn a_locked_project_keeps_its_apps_and_data_also_those_that_come_later() {
     let mut world = world();
-    world.apply(RaiseFeatureLevel { to: pontoon_core::level::RULES }).unwrap();
+    world.apply(RaiseFeatureLevel { to: pontoon_core::level::OLDEST }).unwrap();
     leave_data(&mut world);
     let lock = |project: &str, is_locked| ChangeProject::lock(name(project), is_locked);
     refused(world.apply(lock("none", true)), pontoon_core::RejectedKind::NotFound, "no project none");

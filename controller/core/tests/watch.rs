@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use pontoon_core::command::{CreateApp, RaiseFeatureLevel};
-use pontoon_core::level::STABLE_END_TIME;
 use pontoon_model::{AppName, MemoryBytes, Phase};
 
 use crate::common::World;
@@ -12,7 +11,7 @@ use crate::common::World;
 #[test]
 fn the_watch_does_not_count_as_part_of_a_deployment() {
     let minute = Duration::from_secs(60);
-    for (level, counted) in [(STABLE_END_TIME, Duration::ZERO), (STABLE_END_TIME - 1, minute)] {
+    for (level, counted) in [(6, Duration::ZERO), (5, minute)] {
         let (mut world, shop) = (World::new(), "shop".parse::<AppName>().unwrap());
         for to in 2..=level {
             world.apply(RaiseFeatureLevel { to }).unwrap();

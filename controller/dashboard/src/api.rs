@@ -16,7 +16,6 @@ use http::{Extensions, HeaderValue};
 use http_body_util::{BodyExt, Limited};
 use hyper::upgrade::OnUpgrade;
 use pontoon_api::endpoint::client;
-use pontoon_api::machines::early_raise::{self, RAISED_HEADER};
 use pontoon_api::media::{Binary, Lines, WebSocket};
 use pontoon_api::{Call, Endpoint, LogLine, call};
 use serde::de::DeserializeOwned;
@@ -140,10 +139,6 @@ impl Api {
         };
         let request = request.map_err(Failure::invalid)?;
         let answer = (self.origin.rest)(request, self.origin.from).await;
-        let raised = answer.headers().get(RAISED_HEADER).and_then(|level| level.to_str().ok());
-        if let Some((level, visit)) = raised.zip(visit::current()) {
-            visit.notice.get_or_init(|| format!("Note: {}.", early_raise::notice(level)));
-        }
         let status = answer.status();
         if status.is_success() {
             return Ok(answer.into_body());

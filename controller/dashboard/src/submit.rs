@@ -132,11 +132,7 @@ pub(crate) struct Done {
 
 /// `toast` must claim no more than what has happened by now.
 pub(crate) fn done(to: impl Into<String>, toast: impl Into<String>) -> Answer<Done> {
-    let toast = match crate::visit::current().as_ref().and_then(|visit| visit.notice.get()) {
-        Some(notice) => format!("{notice} {}", toast.into()),
-        None => toast.into(),
-    };
-    Ok(Done { to: to.into(), toast })
+    Ok(Done { to: to.into(), toast: toast.into() })
 }
 
 /// If the change has started a deployment, only that one's page can tell how it ends.

@@ -1,7 +1,7 @@
 //! What every component knows while a page is made: who looks at it, what they may do, and which form has just come back.
 
 use std::str::FromStr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
@@ -43,8 +43,6 @@ pub(crate) struct Visit {
     /// That of the app in the path, unless it is `default`.
     pub(crate) project: Option<pontoon_model::ProjectName>,
     pub(crate) returned: Option<Arc<Returned>>,
-    /// What the API has done besides what a form asked for.
-    pub(crate) notice: OnceLock<String>,
 }
 
 /// What the name in the path of an app's page stands for.
@@ -130,8 +128,7 @@ pub(crate) async fn begin(
     let done = done.and_then(|text| Some(form_urlencoded::parse(text.as_bytes()).next()?.0.into_owned()));
     let forget = done.is_some().then(|| Cookie::Done.set(&origin, headers, ""));
     let (uri, query) = (request.uri().clone(), Typed::parse(request.uri().query().unwrap_or_default().as_bytes())?);
-    let notice = OnceLock::new();
-    let visit = Visit { uri, query, account, operations, is_current, done, subject, project, returned, notice };
+    let visit = Visit { uri, query, account, operations, is_current, done, subject, project, returned };
     let page = async { crate::pages::app::deleted::explain(&api, named.app.as_ref(), next.run(request).await).await };
     Ok((forget, VISIT.scope(visit.into(), page).await).into_response())
 }

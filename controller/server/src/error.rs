@@ -17,6 +17,8 @@ use pontoon_consensus::ConsensusError;
 /// Why a controller cannot start or had to stop. The cause is in [`std::error::Error::source`].
 #[derive(Debug, thiserror::Error)]
 pub enum ControllerError {
+    #[error("this controller does not start, and has changed no data: {0}")]
+    OlderMember(String),
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The data folder cannot be created.

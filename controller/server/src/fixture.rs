@@ -66,7 +66,9 @@ impl Fixture {
     }
 
     pub(crate) async fn start() -> Self {
-        Self::start_with(None).await
+        let fixture = Self::start_with(None).await;
+        fixture.until_newest_level().await;
+        fixture
     }
 
     /// A cluster that has just been upgraded from the version with this feature level.
@@ -170,7 +172,8 @@ impl Fixture {
     /// Runs a leader task for as long as the fixture exists.
     pub(crate) fn lead(&self, task: impl LeaderTask) {
         let (leadership, stopping) = (self.api.leadership.clone(), self.shutdown.clone());
-        Runner { tasks: &mut self.tasks.lock().unwrap(), leadership, stopping }.add(task);
+        Runner { tasks: &mut self.tasks.lock().unwrap(), feed: self.api.cluster.feed.clone(), leadership, stopping }
+            .add(task);
     }
 
     pub(crate) async fn send(&self, request: Request<Body>) -> (StatusCode, Bytes) {
@@ -355,10 +358,7 @@ impl Fixture {
             privileged: true,
             ..HostFacts::default()
         };
-        let mut describe = command::DescribeHost { host: parsed(name), incarnation, facts };
-        if self.state().feature_level() == pontoon_core::level::FACTS {
-            describe.facts.instance = None;
-        }
+        let describe = command::DescribeHost { host: parsed(name), incarnation, facts };
         self.api.cluster.propose(Key::none(), describe).await.unwrap();
     }
 

@@ -41,11 +41,11 @@ impl Network {
     }
 
     /// What this controller knows about itself and the machines that dial it.
-    pub(crate) fn reply(&self, released_balancers: Vec<String>) -> NetworkReply {
+    pub(crate) fn reply(&self) -> NetworkReply {
         let (name, presence) = (self.name.to_string(), self.relays.presence());
         let own = PresentMachine { role: MachineRole::Controller, name: name.clone(), round_trip: None, presence };
         let machines = [own].into_iter().chain(self.server.machines()).collect();
-        NetworkReply { controller: name, machines, released_balancers }
+        NetworkReply { controller: name, machines, ..NetworkReply::default() }
     }
 
     /// Measures the paths to the other controllers. Never returns.
@@ -88,7 +88,7 @@ mod tests {
     async fn a_controller_says_that_it_is_stuck_only_while_its_joining_is_overdue() {
         let credentials = Credentials::new(Authority::create().unwrap().issue(Role::Controller, "c").unwrap()).unwrap();
         let (network, _) = Network::new("c".parse().unwrap(), &credentials, CancellationToken::new());
-        let is_stuck = || network.reply(Vec::new()).machines[0].presence.is_stuck_joining;
+        let is_stuck = || network.reply().machines[0].presence.is_stuck_joining;
         let joining = async {
             sleep(JOIN_PATIENCE / 2).await;
             let early = is_stuck();

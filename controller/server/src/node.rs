@@ -58,6 +58,8 @@ const DRAIN: Duration = Duration::from_secs(3);
 const GRPC_DRAIN: Duration = Duration::from_millis(200);
 /// For transferring leadership and closing the log.
 const CONSENSUS_STOP: Duration = Duration::from_secs(10);
+/// For applying the entries that are known to be committed.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a controller that could not start because of a full disk tries again.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(5);
 /// How often the relays are compared with the membership.
@@ -96,6 +98,12 @@ async fn serve(config: Config, shutdown: CancellationToken) -> Result<(), Contro
         started = starting => started?,
         () = shutdown.cancelled() => return Ok(()),
     };
+    // Before anything is served, so that a rolling upgrade from an older version sees this controller fail, and goes back.
+    let _ = timeout(REPLAY_TIMEOUT, consensus.feed().at(consensus.recovered_at())).await;
+    if let Err(why) = consensus.levels().check_older_members().await {
+        let _ = timeout(CONSENSUS_STOP, consensus.shutdown()).await;
+        return Err(ControllerError::OlderMember(why));
+    }
     let Listeners { grpc, rest } = listeners;
     tracing::info!(name = %config.name, id = %consensus.id(), grpc = %config.grpc, rest = %config.rest, "the controller has started");
 
@@ -348,7 +356,8 @@ impl Parts {
     }
 
     fn spawn_leader_tasks(&self, tasks: &mut Tasks, api: &Api) {
-        let runner = &mut Runner { tasks, leadership: self.consensus.leadership(), stopping: self.stopping.clone() };
+        let (feed, leadership) = (self.consensus.feed(), self.consensus.leadership());
+        let runner = &mut Runner { tasks, feed, leadership, stopping: self.stopping.clone() };
         runner.add(Planner {
             feed: self.consensus.feed(),
             proposer: self.consensus.proposer(),
@@ -567,6 +576,7 @@ impl Parts {
             balancer_sources,
             runtimes,
             proposer: self.consensus.proposer(),
+            levels: self.consensus.levels().clone(),
             leadership: leadership.clone(),
             directory: self.directory.clone(),
             connected: self.connected.clone(),
@@ -588,6 +598,7 @@ impl Parts {
             routes,
             edge,
             proposer: self.consensus.proposer(),
+            levels: self.consensus.levels().clone(),
             leadership: leadership.clone(),
             connected: self.connected.clone(),
             heartbeats: self.heartbeats.clone(),

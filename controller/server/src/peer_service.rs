@@ -8,7 +8,7 @@ use futures_util::{Stream, StreamExt};
 use pontoon_kit::{CancellationToken, Role, rpc};
 use pontoon_model::{ControllerId, ControllerName};
 use pontoon_proto::backups::{ProbeReply, ProbeRequest};
-use pontoon_proto::legacy::RELEASE_STORAGE;
+use pontoon_proto::headers::RELEASE_STORAGE;
 use pontoon_proto::network::{NetworkReply, NetworkRequest};
 use pontoon_proto::services::Peers as PeersRpc;
 use pontoon_proto::{
@@ -18,7 +18,7 @@ use pontoon_proto::{
     MembershipReply, MembershipRequest, ProposeReply, ProposeRequest, PurgeRequest, Purged, ReadIndexReply,
     ReadIndexRequest, RejoinReply, RejoinRequest, RelayBatch, Relayed, RequestStatsReply, RequestStatsRequest,
     ScalingReply, ScalingRequest, SealingKeysReply, SealingKeysRequest, TailChunk, TailRequest, TerminalPart,
-    TunnelAnswer, TunnelPart, UsageReply, UsageRequest, legacy,
+    TunnelAnswer, TunnelPart, UsageReply, UsageRequest, headers,
 };
 use tokio::sync::watch;
 use tokio_stream::wrappers::ReceiverStream;
@@ -141,7 +141,7 @@ impl PeersRpc for PeersService {
 
     async fn network(&self, request: Request<NetworkRequest>) -> RpcResult<NetworkReply> {
         self.check_sender(&request, request.get_ref().from)?;
-        Ok(Response::new(self.network.reply(self.connected.released_balancers())))
+        Ok(Response::new(self.network.reply()))
     }
 
     async fn probe_target(&self, request: Request<ProbeRequest>) -> RpcResult<ProbeReply> {
@@ -274,14 +274,14 @@ impl PeersRpc for PeersService {
     async fn audit(&self, request: Request<AuditRequest>) -> RpcResult<AuditReply> {
         rpc::caller(&request, Role::Controller)?;
         let header = |name| request.metadata().get(name).and_then(|value| value.to_str().ok());
-        let until = header(legacy::AUDIT_UNTIL).and_then(|until| until.parse().ok()).unwrap_or(u64::MAX);
-        let oldest = header(legacy::AUDIT_OLDEST).is_some();
+        let until = header(headers::AUDIT_UNTIL).and_then(|until| until.parse().ok()).unwrap_or(u64::MAX);
+        let oldest = header(headers::AUDIT_OLDEST).is_some();
         let AuditRequest { since, limit } = request.into_inner();
         let records = self.audit.read(Span { since: since.0, until, limit: limit as usize, oldest }).await;
         let records = records.map_err(|error| Status::internal(format!("cannot read the audit log: {error}")))?;
         let records = records.iter().filter_map(|record| serde_json::to_vec(record).ok().map(Into::into)).collect();
         let mut reply = Response::new(AuditReply { records });
-        reply.metadata_mut().insert(legacy::AUDIT_SPAN, MetadataValue::from_static("1"));
+        reply.metadata_mut().insert(headers::AUDIT_SPAN, MetadataValue::from_static("1"));
         Ok(reply)
     }
 }

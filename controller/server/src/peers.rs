@@ -8,16 +8,16 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use pontoon_kit::{clock, next_tick};
 use pontoon_model::{AppName, BalancerName, ControllerId, MemoryBytes, RouteVersion, Timestamp};
-use pontoon_proto::legacy::RELEASE_STORAGE;
+use pontoon_proto::headers::RELEASE_STORAGE;
 use pontoon_proto::network::{NetworkReply, NetworkRequest};
 use pontoon_proto::services::PeersClient;
 use pontoon_proto::{
-    ConnectedReply, ConnectedRequest, DescribeRequest, EdgeProgressRequest, HistoryReply, HistoryRequest,
-    InspectRequest, Inspected, MeasureRequest, MeasuredReply, RequestStatsReply, RequestStatsRequest, ScalingReply,
-    ScalingRequest, SealingKeysReply, SealingKeysRequest, UsageReply, UsageRequest,
+    ConnectedReply, ConnectedRequest, EdgeProgressRequest, HistoryReply, HistoryRequest, InspectRequest, Inspected,
+    MeasureRequest, MeasuredReply, RequestStatsReply, RequestStatsRequest, ScalingReply, ScalingRequest,
+    SealingKeysReply, SealingKeysRequest, UsageReply, UsageRequest,
 };
 use tokio::time::timeout;
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 
 use crate::blobs::{self, BlobStore};
 use pontoon_consensus::{Consensus, Link, Peer, Peers, StateFeed};
@@ -32,7 +32,6 @@ pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) async fn inspect(consensus: &Consensus, store: &BlobStore, data_dir: &Path, voter: bool) -> Inspected {
     let (position, state) = (consensus.position(), consensus.feed().snapshot());
     let missing = blobs::missing(store, &state).await;
-    let is_understood = state.feature_level() >= pontoon_core::level::ODD_VOTERS;
     Inspected {
         version: pontoon_model::version::with_commit(),
         feature_level: pontoon_core::level::NEWEST,
@@ -42,8 +41,8 @@ pub(crate) async fn inspect(consensus: &Consensus, store: &BlobStore, data_dir: 
         free_disk: free_disk(data_dir),
         clock: clock::unix_millis(),
         missing_blobs: missing.len() as u64,
-        wants_vote: is_understood && voter && !consensus.peers().is_voter(),
-        is_disk_full: is_understood && consensus.health().disk_full().is_some(),
+        wants_vote: voter && !consensus.peers().is_voter(),
+        is_disk_full: consensus.health().disk_full().is_some(),
     }
 }
 
@@ -63,11 +62,9 @@ pub(crate) struct PeerResult {
 /// What a controller reported.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerStatus {
-    pub(crate) version: String,
-    /// `None` if its version of Pontoon does not support the request.
-    pub(crate) details: Option<Inspected>,
+    pub(crate) details: Inspected,
     /// Its clock minus ours in milliseconds, measured at the middle of the round trip.
-    pub(crate) clock_offset: Option<i64>,
+    pub(crate) clock_offset: i64,
 }
 
 /// Asks all of `others` for their status at the same time.
@@ -155,14 +152,6 @@ pub(crate) async fn release_storage_all(from: ControllerId, others: &[Peer]) -> 
     ask_all(others, ask).await.into_iter().flatten().collect()
 }
 
-/// Whether one of `others` answers that it does not support this feature level.
-pub(crate) async fn any_is_below(level: u32, from: ControllerId, others: &[Peer]) -> bool {
-    let ask = |mut client: PeersClient<Link>, _| async move {
-        Ok(client.describe(DescribeRequest { from }).await?.into_inner().feature_level)
-    };
-    ask_all(others, ask).await.into_iter().any(|supported| supported < level)
-}
-
 /// The Raft timing of `others`.
 pub(crate) async fn measure_all(from: ControllerId, others: &[Peer]) -> Vec<(ControllerId, MeasuredReply)> {
     let ask = |mut client: PeersClient<Link>, id| async move {
@@ -193,7 +182,7 @@ pub(crate) async fn compare_clocks(from: ControllerId, peers: Peers, feed: State
     loop {
         let voters = Vec::from_iter(peers.others().into_iter().filter(Peer::is_voter));
         let readings = voters.iter().map(async |peer| {
-            let details = timeout(PEER_TIMEOUT, ask(from, peer)).await.ok()??.details?;
+            let details = timeout(PEER_TIMEOUT, ask(from, peer)).await.ok()??.details;
             // It is late by half a round trip, which errs on the side that does not last.
             Some((tokio::time::Instant::now(), Timestamp(details.clock)))
         });
@@ -208,18 +197,7 @@ async fn ask(from: ControllerId, peer: &Peer) -> Option<PeerStatus> {
     let (started, asked_at) = (Instant::now(), clock::unix_millis());
     let mut request = Request::new(InspectRequest { from });
     request.set_timeout(PEER_TIMEOUT);
-    match peer.client().inspect(request).await {
-        Ok(reply) => {
-            let details = reply.into_inner();
-            let middle = asked_at as i64 + (started.elapsed() / 2).as_millis() as i64;
-            let clock_offset = Some(details.clock as i64 - middle);
-            Some(PeerStatus { version: details.version.clone(), details: Some(details), clock_offset })
-        }
-        // An older version, as during an upgrade: it can report at least its version.
-        Err(status) if status.code() == Code::Unimplemented => {
-            let described = peer.client().describe(DescribeRequest { from }).await.ok()?.into_inner();
-            Some(PeerStatus { version: described.version, details: None, clock_offset: None })
-        }
-        Err(_) => None,
-    }
+    let details = peer.client().inspect(request).await.ok()?.into_inner();
+    let middle = asked_at as i64 + (started.elapsed() / 2).as_millis() as i64;
+    Some(PeerStatus { clock_offset: details.clock as i64 - middle, details })
 }

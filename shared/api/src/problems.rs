@@ -63,7 +63,6 @@ pub enum ProblemKind {
     BalancerDisconnected,
     /// The subject is the host.
     ServosUnreachable,
-    PlainBetweenSites,
     ProjectNetworkOpen,
     ProjectDiskFull,
     /// A host name or a link joins two projects, and nobody has allowed that.

@@ -132,8 +132,6 @@ async fn revoked_keys(address: SocketAddr, token: &JoinText) -> Result<Vec<Diges
     let request = RevokedRequest { role: machine_role(token.role) };
     match timeout(ANSWER, client.revoked(request)).await {
         Ok(Ok(reply)) => Ok(Vec::from_iter(reply.into_inner().keys)),
-        // Older controllers report this only when the machine tries to join.
-        Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Ok(Vec::new()),
         Ok(Err(status)) => Err(call_error(address, token.role, &status)),
         Err(_) => Err(timeout_error(address)),
     }

@@ -125,3 +125,6 @@ kinds!(Model);
 
 /// The newest feature level that this version of Pontoon can read and write (docs/decisions/0006).
 pub const NEWEST_LEVEL: u32 = if cfg!(feature = "next-level") { 9 } else { 8 };
+
+/// The feature level of the previous version. Machines that know only older ones are refused.
+pub const OLDEST_LEVEL: u32 = 7;

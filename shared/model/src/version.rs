@@ -6,6 +6,18 @@ use std::sync::OnceLock;
 pub const VERSION: &str =
     if cfg!(feature = "next-level") { concat!(env!("CARGO_PKG_VERSION"), "-next") } else { env!("CARGO_PKG_VERSION") };
 
+/// The oldest version that runs beside this one.
+pub const PREVIOUS: &str = "1.1";
+
+/// `false` for a text that is no version.
+pub fn is_before_previous(version: &str) -> bool {
+    let numbers = |text: &str| {
+        let mut parts = text.split('.').map(|part| part.parse::<u32>().ok());
+        parts.next()?.zip(parts.next()?)
+    };
+    numbers(version).is_some_and(|own| Some(own) < numbers(PREVIOUS))
+}
+
 static COMMIT: OnceLock<&str> = OnceLock::new();
 
 /// The binary calls this as it starts. A constant here would make each commit compile all crates again.

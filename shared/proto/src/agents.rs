@@ -23,19 +23,18 @@ pub enum AgentMessage {
     Servos(Vec<ServoReport>),
     /// A build ended. Repeated after each `Hello` until the build is no longer in the assignment.
     Build(BuildReport),
-    /// Whether the servo ports of this host are open to everybody. Only sent to controllers that support it
-    /// ([`crate::legacy::SOURCES`]).
+    /// Whether the servo ports of this host are open to everybody.
     OpenPorts {
         /// Why they are open; `None` if only balancers can connect.
         why: Option<String>,
     },
-    /// Like `Build`, with what else is known. Only sent to controllers that support it ([`crate::legacy::FACTS`]).
+    /// Like `Build`, with what else is known.
     BuildEnded {
         report: BuildReport,
         #[legacy_json]
         facts: BuildFacts,
     },
-    /// What the host and its servos use. Only sent to controllers that support it ([`crate::legacy::USAGE`]).
+    /// What the host and its servos use.
     Usage {
         #[legacy_json]
         usage: HostUsage,
@@ -102,16 +101,13 @@ pub enum AgentDirective {
     LogUnwanted { stream: u64 },
     /// This controller has lost contact to the others: connect to another one.
     Reconnect,
-    /// The addresses of all controllers; sent after `Hello` and at every change. Only sent to agents that support it
-    /// ([`crate::legacy::READS`]).
+    /// The addresses of all controllers; sent after `Hello` and at every change.
     Controllers { known: Vec<KnownController> },
     /// Certificate authorities and revoked keys. Only sent to agents that support it.
     Trust(TrustUpdate),
-    /// The source addresses of all balancers; sent at every change. Only sent to agents that support it
-    /// ([`crate::legacy::SOURCES`]).
+    /// The source addresses of all balancers; sent at every change.
     Sources(BalancerSources),
-    /// A client wants a terminal session: call `Terminal` with this `stream`. Only sent to agents that support it
-    /// ([`crate::legacy::TERMINALS`]).
+    /// A client wants a terminal session: call `Terminal` with this `stream`.
     TerminalWanted {
         /// Chosen by the controller.
         stream: u64,

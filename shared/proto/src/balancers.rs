@@ -20,7 +20,7 @@ pub enum BalancerMessage {
     Hello(BalancerHello),
     /// Sent at once when either version grows, and every second as a heartbeat.
     Ack(BalancerAck),
-    /// Request counts. Only sent to controllers that support it ([`crate::legacy::REQUESTS`]).
+    /// Request counts.
     Requests(RequestReport),
     /// Single requests, while a client watches them. Only sent to controllers that support it, too.
     Tail(TailChunk),
@@ -30,13 +30,11 @@ pub enum BalancerMessage {
     /// The state of all TCP ports that it should listen on; sent at every change, unless there are none.
     Ports(Vec<PortReport>),
     /// Removed servos that still have requests in flight. `None` if there are too many to list, or if a former process of the
-    /// balancer still has some, too. Sent before the `Ack` of the version that removed them. Only sent to controllers that
-    /// support it ([`crate::legacy::BUSY`]).
+    /// balancer still has some, too. Sent before the `Ack` of the version that removed them.
     Busy(Option<Vec<ServoId>>),
-    /// The source addresses of its connections to servos; sent at every change. Only sent to controllers that support it
-    /// ([`crate::legacy::SOURCES`]).
+    /// The source addresses of its connections to servos; sent at every change.
     Sources(SourceReport),
-    /// Sleeping apps that have requests. Only sent to controllers that support it ([`crate::legacy::WAKE`]).
+    /// Sleeping apps that have requests.
     Wake {
         apps: BTreeSet<AppName>,
     },
@@ -98,8 +96,7 @@ pub enum BalancerDirective {
     Delta(RouteDelta),
     /// This controller has lost contact to the others: connect to another one.
     Reconnect,
-    /// The addresses of all controllers; sent after `Hello` and at every change. Only sent to balancers that support it
-    /// ([`crate::legacy::READS`]).
+    /// The addresses of all controllers; sent after `Hello` and at every change.
     Controllers { known: Vec<KnownController> },
     /// Certificate authorities and revoked keys. Only sent to balancers that support it.
     Trust(TrustUpdate),
@@ -115,8 +112,7 @@ pub enum BalancerDirective {
     },
     /// Stop reporting requests for `stream`.
     TailUnwanted { stream: u64 },
-    /// Part of a route table that is too large for one message. Only sent to balancers that support it
-    /// ([`crate::legacy::PIECES`]).
+    /// Part of a route table that is too large for one message.
     Piece(RoutePiece),
     /// All hosts; sent before the routes and at every change, in sessions of level 5 or later.
     Hosts(KnownHosts),

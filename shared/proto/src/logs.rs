@@ -10,7 +10,7 @@ pub enum LogSource {
     /// A build's output.
     Build(BuildId),
     /// The output that a host has kept of an app's servos that are gone, from `since` on. Each text begins with its source, as in
-    /// `web.s12`, and a space. Only sent to agents that support it ([`crate::legacy::KEPT_LOGS`]).
+    /// `web.s12`, and a space.
     Kept { app: AppName, since: Timestamp },
 }
 

@@ -89,7 +89,7 @@ pub struct NetworkReply {
     pub controller: String,
     /// The controller itself is among them.
     pub machines: Vec<PresentMachine>,
-    /// The balancers in its sessions whose version cannot open tunnels.
+    /// Always empty; version 1.1 expects the field.
     pub released_balancers: Vec<String>,
 }
 

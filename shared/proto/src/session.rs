@@ -6,8 +6,8 @@ use std::task::{Context, Poll, ready};
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
-use pontoon_model::NEWEST_LEVEL;
 use pontoon_model::wire::{self, Wire};
+use pontoon_model::{NEWEST_LEVEL, OLDEST_LEVEL, version};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
@@ -15,18 +15,37 @@ use tonic::{Request, Response, Status};
 
 const LEVEL: &str = "pontoon-level";
 
-/// The newest level that both this version and the sender of `headers` can read. Released versions name none.
-pub fn level_of(headers: &MetadataMap) -> u32 {
+/// The newest level that both this version and the sender of `headers` can read. This is where older machines are refused.
+pub fn level_of(headers: &MetadataMap) -> Result<u32, TooOld> {
     let named = headers.get(LEVEL).and_then(|value| value.to_str().ok()?.parse::<u32>().ok());
-    named.unwrap_or(pontoon_model::legacy::LEVEL).min(NEWEST_LEVEL)
+    named.filter(|level| *level >= OLDEST_LEVEL).map(|level| level.min(NEWEST_LEVEL)).ok_or(TooOld)
+}
+
+/// The other side of a session is older than the previous version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TooOld;
+
+impl TooOld {
+    pub fn refusal(self, machine: &str) -> Status {
+        let (own, previous) = (version::VERSION, version::PREVIOUS);
+        Status::failed_precondition(format!(
+            "{machine} runs a Pontoon older than {previous}, which does not work beside {own}. Install {own} on that \
+             machine; its apps keep running"
+        ))
+    }
 }
 
 /// The request that opens a session. `messages` are held back until the controller's answer is given to the [`Opening`].
 pub fn request<T>(messages: mpsc::Receiver<T>) -> (Request<Outgoing<T>>, Opening) {
     let (opening, answer) = oneshot::channel();
-    let mut request = Request::new(Outgoing { messages, answer, level: None });
-    request.metadata_mut().insert(LEVEL, NEWEST_LEVEL.into());
-    (request, Opening(opening))
+    (request_at(NEWEST_LEVEL, Outgoing { messages, answer, level: None }), Opening(opening))
+}
+
+/// The request of a machine that reads up to `level`.
+pub fn request_at<S>(level: u32, messages: S) -> Request<S> {
+    let mut request = Request::new(messages);
+    request.metadata_mut().insert(LEVEL, level.into());
+    request
 }
 
 /// A controller's answer to a request at `level`.
@@ -50,9 +69,11 @@ pub type Directives<T> = BoxStream<'static, Result<T, Status>>;
 pub struct Opening(oneshot::Sender<u32>);
 
 impl Opening {
-    pub fn answered(self, headers: &MetadataMap) {
+    pub fn answered(self, headers: &MetadataMap) -> Result<(), Status> {
+        let level = level_of(headers).map_err(|old| old.refusal("this controller"))?;
         // If the stream is gone, so is the session.
-        let _ = self.0.send(level_of(headers));
+        let _ = self.0.send(level);
+        Ok(())
     }
 }
 
@@ -81,7 +102,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::golden::{agent_hello, typed_agent_hello};
+    use crate::golden::typed_agent_hello;
     use crate::{AgentDirective, AgentMessage};
 
     fn hello_after(answer: &MetadataMap) -> Option<AgentMessage> {
@@ -90,13 +111,12 @@ mod tests {
         let (request, opening) = request(messages);
         let mut outgoing = request.into_inner();
         assert_eq!(outgoing.next().now_or_never(), None, "nothing is sent before the level is known");
-        opening.answered(answer);
+        opening.answered(answer).unwrap();
         outgoing.next().now_or_never().unwrap()
     }
 
     #[test]
     fn a_hello_has_the_fields_that_the_controller_can_read() {
-        assert_eq!(hello_after(&MetadataMap::new()), Some(AgentMessage::Hello(agent_hello())));
         let answer = response::<AgentDirective>(mpsc::channel(1).1, NEWEST_LEVEL);
         assert_eq!(hello_after(answer.metadata()), Some(AgentMessage::Hello(typed_agent_hello())));
     }
@@ -105,6 +125,16 @@ mod tests {
     fn a_session_with_a_later_version_has_our_level() {
         let mut headers = MetadataMap::new();
         headers.insert(LEVEL, (NEWEST_LEVEL + 1).into());
-        assert_eq!(level_of(&headers), NEWEST_LEVEL);
+        assert_eq!(level_of(&headers), Ok(NEWEST_LEVEL));
+    }
+
+    #[test]
+    fn only_the_previous_version_gets_a_session() {
+        let mut headers = MetadataMap::new();
+        assert_eq!(level_of(&headers), Err(TooOld));
+        headers.insert(LEVEL, (OLDEST_LEVEL - 1).into());
+        assert_eq!(level_of(&headers), Err(TooOld));
+        headers.insert(LEVEL, OLDEST_LEVEL.into());
+        assert_eq!(level_of(&headers), Ok(OLDEST_LEVEL));
     }
 }

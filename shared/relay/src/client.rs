@@ -183,7 +183,7 @@ impl Shared {
 impl Detour for Shared {
     fn head_start(&self, controller: SocketAddr) -> Option<Duration> {
         match self.control(controller).state() {
-            State::Open(_) | State::Released => None,
+            State::Open(_) => None,
             State::Unreachable { detour: Some(_), .. } => Some(Duration::ZERO),
             State::Unknown | State::Unreachable { .. } => Some(HEAD_START),
         }

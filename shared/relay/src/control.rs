@@ -18,8 +18,6 @@ use crate::{CONTROL_PROTOCOL, PING_INTERVAL, QUEUE, SILENCE_LIMIT, STEP_TIMEOUT,
 
 /// First and longest pause between attempts. A controller behind NAT is cut off from a restarted one until it has connected again.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
-/// Pause after the controller turned out to be of a released version.
-const RETRY_RELEASED: Duration = Duration::from_secs(5);
 
 /// The state of the connection to the controller at one address.
 pub(crate) struct Control {
@@ -36,8 +34,6 @@ pub(crate) enum State {
         is_back: CancellationToken,
         detour: Option<Way>,
     },
-    /// The controller answers, but is no relay.
-    Released,
     Open(Arc<Open>),
 }
 
@@ -75,7 +71,7 @@ impl Control {
             State::Unreachable { is_back, .. } => is_back.clone(),
             State::Unknown => CancellationToken::new(),
             // It came back a moment ago.
-            State::Released | State::Open(_) => {
+            State::Open(_) => {
                 let is_back = CancellationToken::new();
                 is_back.cancel();
                 return is_back;
@@ -107,12 +103,6 @@ impl Control {
                 tls::handshake(stream, Role::Controller, Some(CONTROL_PROTOCOL), &machine.credentials).await
             };
             let error = match timeout(STEP_TIMEOUT, connecting).await.unwrap_or_else(|late| Err(late.into())) {
-                Ok(stream) if !stream.speaks(CONTROL_PROTOCOL) => {
-                    self.set_reachable(State::Released);
-                    drop(stream);
-                    sleep(RETRY_RELEASED).await;
-                    continue;
-                }
                 Ok(stream) => {
                     let Err(error) = self.run(stream, &machine, &mut backoff).await;
                     error

@@ -134,16 +134,11 @@ fn with_manifest(
     }
 
     let mut settings = manifest.settings();
-    if rules.language == "node" && !is_site && !history.is_below_level_7 {
+    if rules.language == "node" && !is_site {
         settings.env = node::variables_of_npm(files).into_iter().chain(settings.env).collect();
     }
     for (name, job) in &settings.jobs {
         Schedule::of(job).map_err(|why| SourceError::Bad(format!("pontoon.toml: [cron.{name}] {why}")))?;
-    }
-    if settings.container.port.is_some() && !builder.is_image() && history.is_below_level_7 {
-        return Err(SourceError::Bad(
-            "[container] port is only for custom images below feature level 7; remove it, and listen on $PORT".into(),
-        ));
     }
     let steps = steps::of(files, &manifest, rules.language, !history.ignores_platform_files)?;
     let build_script = (rules.language == "procfile" && manifest.build.command.is_none()).then_some("bin/build");
@@ -181,7 +176,7 @@ fn with_manifest(
     };
     let storage = folder.zip(ruby::sqlite_folder(files)).map(|(folder, storage)| format!("{folder}/{storage}"));
     let of_framework = plan.defaults.iter().flat_map(|defaults| defaults.database).cloned();
-    let is_for_mariadb = !history.is_below_level_7 && database::needs_mariadb_scheme(files);
+    let is_for_mariadb = database::needs_mariadb_scheme(files);
     let of_framework = of_framework.chain(is_for_mariadb.then_some(DatabaseVariables::MariaDbDriver));
     Ok(Detected {
         data_folders: (manifest.container.image_volumes != Some(false)).then(|| storage.into_iter().collect()),
@@ -212,17 +207,11 @@ fn version(
     rules: &Rules,
     notes: &mut Vec<Note>,
 ) -> Result<(Known, Option<versions::Wanted>), SourceError> {
-    let (language, last, is_below_level_7) = (rules.language, history.runtime.as_ref(), history.is_below_level_7);
-    let wanted = match language {
-        // The go command fetches what go.mod asks for.
-        "go" if is_below_level_7 => None,
-        "java" if is_below_level_7 => java::compatible(files),
-        _ => (rules.version)(files),
-    };
+    let (language, last, wanted) = (rules.language, history.runtime.as_ref(), (rules.version)(files));
     let mut ranges = locks::of(language, files);
     let mut version = match manifest.build.runtime {
         Some(Chosen::Version(known)) => known,
-        _ => versions::choose_locked(language, wanted.as_ref(), &ranges, last, is_below_level_7)?,
+        _ => versions::choose_locked(language, wanted.as_ref(), &ranges, last)?,
     };
     ranges.extend(wanted.clone());
     let is_open = last.is_none() && manifest.build.runtime != Some(Chosen::Version(version));
@@ -236,14 +225,8 @@ fn version(
         )));
         version = older;
     }
-    if language == "java" && is_open && !is_below_level_7 && java::needs_version_8(files) {
+    if language == "java" && is_open && java::needs_version_8(files) {
         version = runtimes::with_version(language, "8").unwrap_or(version);
-    }
-    if is_below_level_7 && (!version.is_in_level_6 || manifest.build.prune.is_some()) {
-        let what = if version.is_in_level_6 { "[build] prune".to_owned() } else { version.label() };
-        return Err(SourceError::Bad(format!(
-            "{what} needs feature level 7; upgrade all machines, and run `pontoon upgrade --finalize`"
-        )));
     }
     if language == "java" && manifest.build.runtime != Some(Chosen::Version(version)) {
         notes.extend(java::other_version(files, version.version.major));

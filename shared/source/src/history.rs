@@ -22,8 +22,6 @@ pub struct History {
     pub jobs: Vec<String>,
     /// Whether it keeps the behaviour of version 1.0, which had no defaults for frameworks and pruned less.
     pub keeps_former_defaults: bool,
-    /// Whether agents of version 1.0 may have to build or run it.
-    pub is_below_level_7: bool,
     /// That of its `web`, if somebody has scaled that.
     pub memory: Option<MemoryBytes>,
     /// What the largest host and its project's quota allow.

@@ -30,13 +30,15 @@ fn version(files: &Inspection) -> Option<Wanted> {
     exact.map(|(version, from)| Wanted::new(version.to_string(), from)).or_else(|| compatible(files))
 }
 
+const OLDEST_IN_DEBIAN: u32 = 17;
+
 /// The next one that hosts can have without a registry: a newer Java runs what was written for an older one.
-pub(super) fn compatible(files: &Inspection) -> Option<Wanted> {
+fn compatible(files: &Inspection) -> Option<Wanted> {
     if let Some((exact, from)) = toolchain(files) {
         return Some(Wanted::new(exact.to_string(), from));
     }
     let (wanted, from) = pinned(files).or_else(|| target(files))?;
-    let known = runtimes::of_language("java").filter(|known| known.is_in_level_6);
+    let known = runtimes::of_language("java").filter(|known| known.version.major >= OLDEST_IN_DEBIAN);
     let next = known.map(|known| known.version.major).filter(|version| *version >= wanted).min();
     Some(Wanted::new(next.unwrap_or(wanted).to_string(), from))
 }

@@ -47,7 +47,7 @@ pub fn examine(path: &Path, history: &History) -> Result<(Inspection, Detected),
     Ok((inspection, detected))
 }
 
-/// Adds the plan to the variables of a build that a released version has queued, or that repeats one of its releases.
+/// Adds the plan to the variables of a build that repeats a release from before there were plans.
 pub fn complete_plan(source: &Path, runtime: &Runtime, env: &mut BTreeMap<String, String>) -> Result<(), SourceError> {
     let language = runtime.name().split('-').next().unwrap_or_default();
     let is_plain_python = language == "python" && !env.contains_key(Runtime::ASSETS);
@@ -57,7 +57,7 @@ pub fn complete_plan(source: &Path, runtime: &Runtime, env: &mut BTreeMap<String
     let files = inspect_file(source)?;
     let detect_with = |ignores_platform_files| {
         let (runtime, former) = (Some(runtime.clone()), History { keeps_former_defaults: true, ..History::default() });
-        detect(&files, &History { runtime, is_below_level_7: true, ignores_platform_files, ..former })
+        detect(&files, &History { runtime, ignores_platform_files, ..former })
     };
     let reads_platform_files = Runtime::has_own_steps(env);
     let detected = detect_with(!reads_platform_files).or_else(|_| detect_with(reads_platform_files))?;

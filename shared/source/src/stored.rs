@@ -102,7 +102,7 @@ pub(crate) fn offer_start(error: SourceError, files: &Inspection, history: &Hist
     let is_invalid = |text| serde_json::from_str::<serde_json::Value>(text).is_err();
     // The only program of a Go module needs no command, so something else is wrong.
     let is_about_module = files.has_file("go.mod") && crate::go::programs(files).len() < 2;
-    if history.is_below_level_7 || is_about_module || files.text("package.json").is_some_and(is_invalid) {
+    if is_about_module || files.text("package.json").is_some_and(is_invalid) {
         return error;
     }
     let app = history.app.as_ref().map_or("APP", |app| app.as_str());

@@ -60,7 +60,7 @@ pub(super) fn first_available(language: &str, wanted: [Option<Wanted>; 3]) -> Op
 
 /// Chooses a runtime of `language`. `last` is that of the app's last release, which may be in another language.
 pub(super) fn choose(language: &str, wanted: Option<&Wanted>, last: Option<&Runtime>) -> Result<Known, SourceError> {
-    choose_locked(language, wanted, &[], last, false)
+    choose_locked(language, wanted, &[], last)
 }
 
 /// Like [`choose`], among the versions that a lock file allows. An app keeps its version in any case, since that has built it before.
@@ -69,7 +69,6 @@ pub(super) fn choose_locked(
     wanted: Option<&Wanted>,
     locked: &[Wanted],
     last: Option<&Runtime>,
-    is_below_level_7: bool,
 ) -> Result<Known, SourceError> {
     // Composer's `~8.2` is what Bundler writes as `~> 8.2`.
     let text = |wanted: &Wanted| if language == "php" { wanted.text.replace('~', "~>") } else { wanted.text.clone() };
@@ -77,10 +76,6 @@ pub(super) fn choose_locked(
     let mut known = Vec::from_iter(runtimes::of_language(language));
     for version in wanted.into_iter().chain(locked).flat_map(Wanted::versions) {
         known.extend(runtimes::with_version(language, &version).filter(|other| !known.contains(other)));
-    }
-    if is_below_level_7 {
-        // The others are refused later, if none of these fits.
-        known.sort_by_key(|known| !known.is_in_level_6);
     }
     let last = last.and_then(|last| runtimes::named(last.name()));
     let last = last.as_ref().filter(|last| last.language == language);

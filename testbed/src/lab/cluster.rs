@@ -188,10 +188,13 @@ impl Lab {
         }
         let destroy = "docker ps --all --quiet | xargs --no-run-if-empty docker rm --force; rm -r /var/lib/pontoon/*";
         in_parallel(&Site::THREE, |site| machines.on(site, destroy).map(drop))?;
-        let restore = format!("PONTOON_PASSPHRASE={passphrase} pontoon restore {} --site site-a 2>&1", Self::SHARE);
+        let restore =
+            format!("PONTOON_PASSPHRASE={passphrase} pontoon backup restore {} --site site-a 2>&1", Self::SHARE);
         let said = machines.on(Site::A, &restore)?;
         self.start_first_controller()?;
-        Site::THREE.into_iter().try_for_each(|site| self.ok(&["revoke", "agent", &site.to_string()]).map(drop))?;
+        Site::THREE
+            .into_iter()
+            .try_for_each(|site| self.ok(&["machine", "revoke", "agent", &site.to_string()]).map(drop))?;
         self.join_others().map(|()| said)
     }
 
@@ -205,7 +208,7 @@ impl Lab {
             self.join(*site, Role::Controller)?;
             // Two homes have the same address, and `join` only avoids the ports of members.
             until("the controller to be a member", PATIENCE, || {
-                let members = self.json(&["controllers"])?;
+                let members = self.json(&["controller", "list"])?;
                 ensure!(members.as_array().is_some_and(|all| all.len() > before), "{members}");
                 Ok(())
             })?;
@@ -213,7 +216,7 @@ impl Lab {
         // The second of two stays a learner.
         let followers = (self.controllers.len() - 1) / 2 * 2;
         until("all controllers to vote", PATIENCE, || {
-            let controllers = self.json(&["controllers"])?;
+            let controllers = self.json(&["controller", "list"])?;
             let voters = controllers.as_array().into_iter().flatten().filter(|one| one["role"] == "voter");
             ensure!(voters.count() == followers, "{controllers}");
             Ok(())
@@ -261,8 +264,18 @@ impl Lab {
         self.restart_with(site, role, "/opt/pontoon")
     }
 
+    /// Starts a role that was stopped, with the binary under test.
+    pub fn start_upgraded(&self, site: Site, role: Role) -> Result<()> {
+        self.install(site, role, "/usr/bin/pontoon")?;
+        self.start_role(site, role)
+    }
+
+    fn install(&self, site: Site, role: Role, binary: &str) -> Result<()> {
+        self.machines.on(site, &format!("ln -sf {binary} {}", binary_of(role))).map(drop)
+    }
+
     fn restart_with(&self, site: Site, role: Role, binary: &str) -> Result<()> {
-        self.machines.on(site, &format!("ln -sf {binary} {}", binary_of(role)))?;
+        self.install(site, role, binary)?;
         self.machines.restart_program(site, &role.to_string())
     }
 

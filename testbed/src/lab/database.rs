@@ -105,22 +105,13 @@ impl Database {
     /// `app` is the folder of the ledger.
     pub(crate) fn create(&self, replicas: u8, app: &Path) -> Result<()> {
         self.lab.ok(&["app", "create", "ledger"])?;
-        let create = ["service", "create", "postgres", Self::NAME, "--attach", "ledger"];
+        let create = ["db", "create", "postgres", Self::NAME, "--attach", "ledger"];
         let mut jobs = vec![Job::Write, Job::ConnectAndWrite, Job::ReadPrimary];
         if replicas == 1 {
             self.lab.ok(&create)?;
         } else {
             self.lab.ok(&[&create[..], &["--replicas", &replicas.to_string()]].concat())?;
-            self.lab.ok(&[
-                "service",
-                "attach",
-                Self::NAME,
-                "--app",
-                "ledger",
-                "--read",
-                "--as",
-                Url::Standby.variable(),
-            ])?;
+            self.lab.ok(&["db", "attach", Self::NAME, "--app", "ledger", "--read", "--as", Url::Standby.variable()])?;
             jobs.push(Job::ReadStandby);
         }
         self.lab.ok(&["deploy", &app.to_string_lossy()])?;
@@ -143,7 +134,7 @@ impl Database {
 
     /// The site of a service without replicas.
     pub fn single_server(&self) -> Result<Site> {
-        let shown = self.lab.json(&["service", "show", Self::NAME])?;
+        let shown = self.lab.json(&["db", "show", Self::NAME])?;
         Site::deserialize(&shown["service"]["host"]).with_context(|| format!("no host in {shown}"))
     }
 
@@ -214,7 +205,7 @@ impl Lab {
         let commands: [(&str, &[&str]); 3] = [
             ("servos", &["logs", "--app", service, "--tail", "1000"]),
             ("status", &["status"]),
-            ("service", &["service", "show", service]),
+            ("service", &["db", "show", service]),
         ];
         for (name, args) in commands {
             let output = self.run(args).map(|output| output.stdout + &output.stderr);

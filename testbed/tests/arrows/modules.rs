@@ -42,7 +42,7 @@ const CORE: &[&[&str]] = &[
     &["level", "outcome", "state", "rules", "placement", "planner"],
     // The features.
     &["access", "accounts", "machines", "traffic", "apps", "scaling", "data", "builds", "projects", "git_sync"],
-    &["observability", "trash", "operations"],
+    &["observability", "trash", "migration", "operations"],
     // What joins them.
     &["command", "entry", "revision", "apply", "plan", "what_if", "view", "check"],
 ];

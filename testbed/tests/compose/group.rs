@@ -77,11 +77,11 @@ fn a_group_is_restored_moved_and_failed_over_as_one() -> Result<()> {
     let refused = cluster.run_in(Some(&folder), &["deploy", "renamed.yaml"])?.failed(1)?;
     ensure!(refused.contains("run `pontoon app remove home-writer` first"), "{refused}");
 
-    cluster.run(&["project", "destroy", "home", "--yes"])?.ok()?;
+    cluster.run(&["project", "remove", "home", "--yes"])?.ok()?;
     cluster.until_containers(0)?;
     deploy(&cluster, &folder)?.ok()?;
     has(&cluster, "switched")?;
-    cluster.run(&["project", "destroy", "home", "--volumes", "--yes"])?.ok()?;
+    cluster.run(&["project", "remove", "home", "--volumes", "--yes"])?.ok()?;
     deploy(&cluster, &folder)?.ok()?;
     ensure!(in_writer(&cluster, "find /out /own -type f")?.is_empty());
     Ok(())

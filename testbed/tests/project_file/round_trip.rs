@@ -26,8 +26,8 @@ const COMMANDS: [&str; 16] = [
     "link create OTHER --as nameN --app APP",
     "http set APP rate=N compress=on",
     "http set APP hold=Ns retry_statuses=502,503",
-    "access allowlist 10.N.0.0/16 --app APP",
-    "access www add --app APP",
+    "http auth allowlist 10.N.0.0/16 --app APP",
+    "domain www add --app APP",
     "settings set health=/upN volume.data=/dataN --app APP",
     "settings set start=./\"N\"\\ü --app APP",
 ];

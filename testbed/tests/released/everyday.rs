@@ -1,5 +1,5 @@
-//! An upgrade takes no command away: each release's everyday commands, as it spelled them, on its data and without
-//! `--finalize`. The feature level is checked after each one.
+//! The data folder of each release opens whole, and the everyday commands work on it without `--finalize`. The feature
+//! level is checked after each one.
 
 use std::fs;
 
@@ -19,63 +19,44 @@ fn on(stored: &Stored, test: impl FnOnce(&mut Upgraded) -> Result<()>) -> Result
 }
 
 #[test]
-fn commands_of_0_1() -> Result<()> {
-    on(
-        &Stored { commit: "1532e10", level: 3, folder: "/tmp/pontoon-0.1", port: 15_000, runtime: "process" },
-        |cluster| {
-            let source = app::copy_of("procfile-hello", &cluster.folder)?;
-            fs::write(source.join("pontoon.toml"), "name = \"procfile-hello\"\n")?;
-            cluster.until_prints("upgrade --check", "raises the feature level above 3")?;
-            apps(cluster, "procfile-hello", "procfile-hello")?;
-            cluster.waits("service create postgres new")?;
-            fs::write(source.join("requirements.txt"), "")?;
-            fs::write(source.join(".python-version"), "3.12\n")?;
-            cluster.needs(4, "deploy procfile-hello")
-        },
-    )
+fn data_of_0_1() -> Result<()> {
+    on(&Stored { commit: "1532e10", folder: "/tmp/pontoon-0.1", port: 15_000, runtime: "process" }, |cluster| {
+        let source = app::copy_of("procfile-hello", &cluster.folder)?;
+        fs::write(source.join("pontoon.toml"), "name = \"procfile-hello\"\n")?;
+        apps(cluster, "procfile-hello", "procfile-hello")?;
+        fs::write(source.join("requirements.txt"), "")?;
+        fs::write(source.join(".python-version"), "3.12\n")?;
+        cluster.all(&["deploy procfile-hello"])
+    })
 }
 
 #[test]
-fn commands_of_0_2() -> Result<()> {
-    let stored =
-        Stored { commit: "1291371d", level: 4, folder: "/tmp/pontoon-released", port: 15_000, runtime: "docker" };
+fn data_of_0_2() -> Result<()> {
+    let stored = Stored { commit: "1291371d", folder: "/tmp/pontoon-released", port: 15_000, runtime: "docker" };
     on(&stored, |cluster| {
         apps_and_data(cluster)?;
-        cluster.waits("project create new")?;
-        cluster.needs(5, "service promote db-standby --yes")?;
+        cluster.all(&["project create new"])?;
+        cluster.all(&["db failover db-standby --yes"])?;
         has_orders(cluster, "db-standby")?;
         deploy_compose_file(cluster)?;
-        cluster.needs(6, "service create valkey new --attach notes")
+        cluster.all(&["db create valkey new --attach notes"])
     })
 }
 
 #[test]
-fn a_compose_deploy_is_the_first_command_after_0_2() -> Result<()> {
-    let stored =
-        Stored { commit: "1291371d", level: 4, folder: "/tmp/pontoon-released", port: 15_000, runtime: "docker" };
-    on(&stored, |cluster| {
-        deploy_compose_file(cluster)?;
-        cluster.needs(6, "service create postgres new")?;
-        cluster.all(&["service standby new"])
-    })
-}
-
-#[test]
-fn commands_of_0_3() -> Result<()> {
-    let stored =
-        Stored { commit: "83b32897", level: 5, folder: "/tmp/pontoon-83b32897", port: 14_000, runtime: "docker" };
+fn data_of_0_3() -> Result<()> {
+    let stored = Stored { commit: "83b32897", folder: "/tmp/pontoon-83b32897", port: 14_000, runtime: "docker" };
     on(&stored, |cluster| {
         apps_and_data(cluster)?;
         projects(cluster)?;
-        cluster.waits(SET_WINDOW)?;
+        cluster.all(&[SET_WINDOW])?;
         databases(cluster)
     })
 }
 
 #[test]
-fn commands_of_1_0() -> Result<()> {
-    let stored =
-        Stored { commit: "9fcff054", level: 6, folder: "/tmp/pontoon-9fcff054", port: 14_000, runtime: "docker" };
+fn data_of_1_0() -> Result<()> {
+    let stored = Stored { commit: "9fcff054", folder: "/tmp/pontoon-9fcff054", port: 14_000, runtime: "docker" };
     on(&stored, |cluster| {
         apps_and_data(cluster)?;
         projects(cluster)?;
@@ -86,16 +67,15 @@ fn commands_of_1_0() -> Result<()> {
             "project network team --allow 10.1.2.0/24",
             "db remove new --yes",
             "trash restore new",
-            "app protect new",
+            "app lock new",
             "operation list",
         ])
     })
 }
 
 #[test]
-fn commands_of_1_1() -> Result<()> {
-    let stored =
-        Stored { commit: "a4ae9b20", level: 7, folder: "/tmp/pontoon-a4ae9b20", port: 14_000, runtime: "docker" };
+fn data_of_1_1() -> Result<()> {
+    let stored = Stored { commit: "a4ae9b20", folder: "/tmp/pontoon-a4ae9b20", port: 14_000, runtime: "docker" };
     on(&stored, |cluster| {
         apps_and_data(cluster)?;
         projects(cluster)?;
@@ -116,21 +96,29 @@ fn commands_of_1_1() -> Result<()> {
 
 /// Since 0.1.
 fn apps(cluster: &Upgraded, app: &str, source: &str) -> Result<()> {
-    let of_app =
-        ["rollback", "env set COLOUR=teal", "scale web=1", "restart", "domain add new.test", "releases", "ps", "logs"];
+    let of_app = [
+        "rollback",
+        "env set COLOUR=teal",
+        "scale web=1",
+        "restart",
+        "domain add new.test",
+        "release list",
+        "ps",
+        "logs",
+    ];
     cluster.all(&[&format!("deploy {source}"), &format!("deploy {source}")])?;
     of_app.iter().try_for_each(|line| cluster.all(&[&format!("{line} --app {app}")]))?;
     fs::write(cluster.folder.join("passphrase"), "seven green herons wade")?;
     cluster.all(&[
         &format!("run --app {app} -- true"),
         &format!("deploy {source} --preview"),
-        &format!("label {app} tier=front"),
+        &format!("app label {app} tier=front"),
         &format!("http set {app} hold=5s"),
         &format!("maintenance on --app {app}"),
         &format!("token create --name new --scope deploy:{app}"),
         "app create short-lived",
-        "app destroy short-lived --yes",
-        "backup cluster.age --passphrase-file passphrase",
+        "app remove short-lived --yes",
+        "backup download cluster.age --passphrase-file passphrase",
     ])
 }
 
@@ -146,25 +134,25 @@ fn apps_and_data(cluster: &Upgraded) -> Result<()> {
         "deploy src/notes",
         "volume snapshot --app notes",
         "volume restore --app notes --yes",
-        "service backup db",
-        "service backup cache",
-        "service restore cache --yes",
-        "service attach db --app notes",
-        &format!("backups set {}/target --every 12h", cluster.folder.display()),
-        "backups now",
+        "db backup db",
+        "db backup cache",
+        "db restore cache --yes",
+        "db attach db --app notes",
+        &format!("backup set {}/target --every 12h", cluster.folder.display()),
+        "backup create",
     ])?;
-    cluster.until_prints("service connect cache -- get colour", "teal")
+    cluster.until_prints("db connect cache -- get colour", "teal")
 }
 
-fn deploy_compose_file(cluster: &mut Upgraded) -> Result<()> {
+fn deploy_compose_file(cluster: &Upgraded) -> Result<()> {
     let file = cluster.folder.join("src/stack/compose.yaml");
     fs::write(&file, fs::read_to_string(&file)?.replace("MODE: back", "MODE: changed"))?;
-    cluster.needs(5, "deploy src/stack/compose.yaml")?;
+    cluster.all(&["deploy src/stack/compose.yaml"])?;
     cluster.until_prints("env get MODE --app stack-back", "changed")
 }
 
 /// Since 0.3.
-fn projects(cluster: &mut Upgraded) -> Result<()> {
+fn projects(cluster: &Upgraded) -> Result<()> {
     deploy_compose_file(cluster)?;
     cluster.all(&[
         "project create lab",
@@ -174,26 +162,26 @@ fn projects(cluster: &mut Upgraded) -> Result<()> {
         "user invite new@example.org --role lab=viewer",
         "cron set sweep '0 4 * * *' true --app shop",
         "volume files --app notes",
-        "service destroy db-standby --yes",
-        "service export db orders.dump",
+        "db remove db-standby --yes",
+        "db export db orders.dump",
     ])
 }
 
 /// Since 0.3.
-fn databases(cluster: &mut Upgraded) -> Result<()> {
-    cluster.needs(6, "service restore db --into copy")?;
+fn databases(cluster: &Upgraded) -> Result<()> {
+    cluster.all(&["db restore db --into copy"])?;
     has_orders(cluster, "copy")?;
     cluster.all(&[
-        "service create postgres new",
-        "service import new orders.dump",
-        "service rotate-password new",
-        "service update cache --scripts-only",
-        "service fork cache second-cache",
+        "db create postgres new",
+        "db import new orders.dump",
+        "db rotate-password new",
+        "db update cache --scripts-only",
+        "db fork cache second-cache",
         "project clone lab staging",
     ])?;
     has_orders(cluster, "new")
 }
 
 fn has_orders(cluster: &Upgraded, database: &str) -> Result<()> {
-    cluster.until_prints(&format!("service connect {database} -- -Atc 'SELECT count(*) FROM orders'"), "1001")
+    cluster.until_prints(&format!("db connect {database} -- -Atc 'SELECT count(*) FROM orders'"), "1001")
 }

@@ -23,7 +23,6 @@ const MARKER: &str = "unpacked-by-a-test";
 
 pub struct Stored {
     pub commit: &'static str,
-    pub level: u32,
     /// The state names the backup target in it, and the controllers' ports.
     pub folder: &'static str,
     pub port: u16,
@@ -37,17 +36,23 @@ pub struct Upgraded {
     processes: Vec<Process>,
 }
 
+/// A file that the version with this commit has written.
+pub fn released_file(commit: &str, name: &str) -> Result<PathBuf> {
+    let folder =
+        std::env::var_os("PONTOON_RELEASED_DATA").map_or_else(|| in_repository("../shared/released"), PathBuf::from);
+    let file = folder.join(commit).join(name);
+    ensure!(file.is_file(), "there is no {}; set PONTOON_RELEASED_DATA", file.display());
+    Ok(file)
+}
+
 impl Stored {
     pub fn archive(&self) -> Result<PathBuf> {
-        let folder = std::env::var_os("PONTOON_RELEASED_DATA")
-            .map_or_else(|| in_repository("../shared/released"), PathBuf::from);
-        let archive = folder.join(self.commit).join("data.tar.zst");
-        ensure!(archive.is_file(), "there is no {}; set PONTOON_RELEASED_DATA", archive.display());
-        Ok(archive)
+        released_file(self.commit, "data.tar.zst")
     }
 
     pub fn run(&self, test: impl FnOnce(&mut Upgraded) -> Result<()>) -> Result<()> {
-        let mut cluster = Upgraded { folder: self.unpack()?, level: self.level, processes: Vec::new() };
+        let mut cluster =
+            Upgraded { folder: self.unpack()?, level: pontoon_model::OLDEST_LEVEL, processes: Vec::new() };
         let tested = self.start(&mut cluster).and_then(|()| test(&mut cluster));
         if tested.is_err() {
             cluster.processes.iter().for_each(|process| eprintln!("{}", process.log_tail()));
@@ -89,6 +94,7 @@ impl Stored {
             let machines = cluster.json("upgrade --check")?["running"].take();
             ensure!(machines.as_array().context("no machines")?.iter().all(|one| one["connected"] == true));
             let status = cluster.json("status")?;
+            ensure!(status["feature_level"] == cluster.level, "{status}");
             ensure!(status["servos"] == status["servos_ready"], "{status}");
             Ok(())
         })
@@ -109,7 +115,7 @@ fn renew_certificates(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-fn output_of(command: &mut Command) -> Result<Output> {
+pub fn output_of(command: &mut Command) -> Result<Output> {
     let output = command.output().with_context(|| format!("cannot run {command:?}"))?;
     let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     Ok(Output { code: output.status.code().unwrap_or(-1), stdout, stderr })
@@ -119,16 +125,6 @@ impl Upgraded {
     /// Each line must succeed, and leave the level as it is.
     pub fn all(&self, lines: &[&str]) -> Result<()> {
         lines.iter().try_for_each(|line| self.checked(line)?.ok().map(drop).context(line.to_string()))
-    }
-
-    /// It must succeed at `level`, and say so if it has raised the cluster to it.
-    pub fn needs(&mut self, level: u32, line: &str) -> Result<()> {
-        let raises = level > self.level;
-        self.level = self.level.max(level);
-        let output = self.checked(line)?;
-        let says_so = output.stderr.contains(&format!("raised the cluster's feature level to {level}"));
-        ensure!(output.code == 0 && says_so == raises, "{line}: {output:?}");
-        Ok(())
     }
 
     pub fn finalize(&mut self) -> Result<()> {

@@ -46,7 +46,7 @@ fn every_write_is_accounted_for_from_an_import_to_a_restore_of_the_former_versio
     let began = Instant::now();
     in_lab(upgradable(), 1, |database| {
         let lab = &database.lab;
-        lab.ok(&["backups", "set", Lab::SHARE])?;
+        lab.ok(&["backup", "set", Lab::SHARE])?;
         let dump = lab.share().join("shop.sql");
         let tables = "CREATE TABLE ledger (number bigint PRIMARY KEY);\n\
                       CREATE TABLE orders AS SELECT id, md5(id::text) FROM generate_series(1, 200000) id;\n";

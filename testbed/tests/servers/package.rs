@@ -73,7 +73,7 @@ fn set_up_roles(server: Shell) -> Result<()> {
         server.says(format!("pontoon {role} join 127.0.0.1:7710 --token {token} {options}"), &[&start])?;
         server.ok(start)?;
     }
-    server.until("pontoon hosts | grep -w up")
+    server.until("pontoon host list | grep -w up")
 }
 
 fn install_again(server: Shell) -> Result<()> {

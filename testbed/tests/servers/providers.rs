@@ -69,7 +69,7 @@ fn add_raspberry_pi(servers: &Servers) -> Result<()> {
     pi.ok("rm /usr/local/bin/date; test ! -e /usr/bin/pontoon")?;
     let shown = laptop.says(typing(&["wrong", PASSWORD], &add)?, &["that did not work", "c is up"])?;
     ensure!(!shown.contains("rasp'berry"), "the terminal has shown the password: {shown}");
-    laptop.says("pontoon hosts", &["on c, servos may use more memory", "cgroup_enable=memory"])?;
+    laptop.says("pontoon host list", &["on c, servos may use more memory", "cgroup_enable=memory"])?;
 
     laptop.ok(typing(&[PASSWORD], "pontoon host reboot c")?)?;
     pi.ok("journalctl >/tmp/journal; grep COMMAND= /tmp/journal

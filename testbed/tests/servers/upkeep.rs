@@ -39,9 +39,9 @@ fn set_up(servers: &Servers) -> Result<()> {
 
 fn flush_rules_and_restart_docker(servers: &Servers) -> Result<()> {
     servers.on(A).ok("nft flush ruleset")?;
-    servers.laptop().until("pontoon hosts | grep firewall-flushed")?;
+    servers.laptop().until("pontoon host list | grep firewall-flushed")?;
     servers.on(A).ok("systemctl restart docker")?;
-    servers.laptop().until("pontoon hosts | grep -w up")
+    servers.laptop().until("pontoon host list | grep -w up")
 }
 
 fn enable_ufw(servers: &Servers) -> Result<()> {

@@ -17,7 +17,7 @@ use super::{Writes, create, ledger};
 const HEROKU: &str = include_str!("heroku.sql");
 
 pub(super) fn service(cluster: &Cluster, args: &[&str]) -> Result<Output> {
-    cluster.run(&[&["service"], args].concat())
+    cluster.run(&[&["db"], args].concat())
 }
 
 /// As the operator.
@@ -124,7 +124,7 @@ fn a_database_is_removed_once_unlocked_and_comes_back_with_its_extension() -> Re
     run("db lock db")?.ok()?;
     run("project unlock maps")?.ok()?;
     ensure!(run("db remove db --yes")?.failed(1)?.contains("db is locked"));
-    run("app unprotect db")?.ok()?;
+    run("app unlock db")?.ok()?;
     let scale = cluster.json(&["app", "show", "db"])?["scale"].clone();
     run("db remove db --yes")?.ok()?;
 
@@ -263,11 +263,11 @@ fn a_rotation_breaks_neither_the_app_nor_the_standby() -> Result<()> {
     };
     with_libpq("", "CREATE DATABASE app_cache")?;
 
-    writes.survive(&cluster, &["service", "rotate-password", "db", "--keep-old"])?;
+    writes.survive(&cluster, &["db", "rotate-password", "db", "--keep-old"])?;
     let second = url(&cluster, "db")?;
     as_app(&cluster, "db", &first, "SELECT")?.ok()?;
     ensure!(as_app(&cluster, "db", &second, "SELECT current_user")?.ok()?.trim() == "app");
-    writes.survive(&cluster, &["service", "rotate-password", "db"])?;
+    writes.survive(&cluster, &["db", "rotate-password", "db"])?;
     ensure!(url(&cluster, "db")? == second && second != first, "the second run finishes the first");
     ensure!(as_app(&cluster, "db", &first, "SELECT")?.failed(2)?.contains("password authentication failed"));
     // Each of the two restarts can cut the one connection that is open.
@@ -275,8 +275,8 @@ fn a_rotation_breaks_neither_the_app_nor_the_standby() -> Result<()> {
     ensure!(failed <= 2, "{failed} writes failed");
     with_libpq("dbname=app_cache", "CREATE TABLE entries (key text)")?;
 
-    writes.survive(&cluster, &["service", "promote", "second", "--yes"])?;
-    writes.survive(&cluster, &["service", "rotate-password", "second"])?;
+    writes.survive(&cluster, &["db", "failover", "second", "--yes"])?;
+    writes.survive(&cluster, &["db", "rotate-password", "second"])?;
     ensure!(as_app(&cluster, "second", &second, "SELECT")?.failed(2)?.contains("password authentication failed"));
     Ok(())
 }
@@ -315,7 +315,7 @@ fn a_released_service_is_updated_with_its_standby_and_keeps_its_privileges() -> 
         told.contains("db is updated") && told.contains("second is updated") && told.contains("postgres 17."),
         "{told}"
     );
-    let runtime = cluster.json(&["releases", "--app", "db"])?.to_string();
+    let runtime = cluster.json(&["release", "list", "--app", "db"])?.to_string();
     let label = runtime.split(",@").nth(1).and_then(|rest| rest.split('"').next()).context(runtime.clone())?;
     let images = docker::docker(&["images", "--quiet", "pontoon/run-base-13-*"])?;
     let has_label = |image: &&str| {
@@ -425,7 +425,7 @@ fn a_local_port_leads_to_valkey_which_keeps_its_settings() -> Result<()> {
     }
     let cluster = Cluster::start(Options::docker())?;
     service(&cluster, &["create", "valkey", "cache"])?.ok()?;
-    let mut proxy = Running(cluster.command(&["service", "proxy", "cache"])?.stdout(Stdio::piped()).spawn()?);
+    let mut proxy = Running(cluster.command(&["db", "proxy", "cache"])?.stdout(Stdio::piped()).spawn()?);
     let mut url = String::new();
     BufReader::new(proxy.0.stdout.take().context("its output")?).read_line(&mut url)?;
     let (password, address) = url.trim().trim_start_matches("redis://default:").split_once('@').context(url.clone())?;

@@ -44,10 +44,10 @@ fn a_service_is_cloned_and_its_data_stays_with_its_project() -> Result<()> {
         ensure!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
         Ok(String::from_utf8(output.stdout)?)
     };
-    let sql = |service, query| run(&lead, &["service", "connect", service, "--", "-Atc", query]);
+    let sql = |service, query| run(&lead, &["db", "connect", service, "--", "-Atc", query]);
     run(&lead, &["app", "create", "shop"])?;
     run(&lead, &["deploy", app::example("procfile-hello").to_str().context("path")?, "--app", "shop"])?;
-    run(&lead, &["service", "create", "postgres", "db", "--attach", "shop"])?;
+    run(&lead, &["db", "create", "postgres", "db", "--attach", "shop"])?;
     sql("db", "CREATE TABLE orders AS SELECT generate_series(1, 1000)")?;
 
     cluster.run(&["project", "clone", "shop", "staging", "--with-data"])?.ok()?;
@@ -59,13 +59,13 @@ fn a_service_is_cloned_and_its_data_stays_with_its_project() -> Result<()> {
     let url_of = |app| run(&lead, &["env", "get", "DATABASE_URL", "--app", app]);
     ensure!(url_of("staging")? != url_of("shop")?, "it has production's password");
 
-    run(&lead, &["app", "destroy", "staging", "--yes"])?;
-    run(&lead, &["service", "destroy", "staging-db", "--yes"])?;
+    run(&lead, &["app", "remove", "staging", "--yes"])?;
+    run(&lead, &["db", "remove", "staging-db", "--yes"])?;
     run(&lead, &["volume", "show", "--app", "staging-db"])?;
     ensure!(
         run(&outsider, &["app", "create", "staging-db"]).is_err_and(|error| error.to_string().contains("is taken"))
     );
-    for what in ["volume", "service", "project"] {
+    for what in ["volume", "db", "project"] {
         let listed = run(&outsider, &[what, "list", "-o", "json"])?;
         ensure!(!listed.contains("db"), "{listed}");
     }

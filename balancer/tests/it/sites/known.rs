@@ -43,7 +43,7 @@ async fn it_reports_how_others_reach_it() {
             config.dial_out = dial_out;
         })
         .await;
-        let told = controller.session().await.reach;
+        let told = controller.session().await.hello.reach.map(|reach| reach.to_string());
         let own = site.balancer.peer_address().map(|address| address.to_string());
         let wanted = said.map_or(own, |said| Some(said.to_owned()).filter(|said| !said.is_empty()));
         assert_eq!(told, wanted, "{name}");

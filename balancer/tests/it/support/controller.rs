@@ -7,10 +7,9 @@ use std::pin::Pin;
 use pontoon_kit::{Authority, Credentials, KeyId, Role, Trust, rpc, tls};
 use pontoon_model::RouteVersion;
 use pontoon_proto::services::{Balancers, BalancersServer};
-use pontoon_proto::{BalancerAck, BalancerDirective, BalancerHello, BalancerMessage, legacy};
+use pontoon_proto::{BalancerAck, BalancerDirective, BalancerHello, BalancerMessage};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -27,15 +26,12 @@ pub struct Controller {
 /// One session with a balancer.
 pub struct Session {
     pub hello: BalancerHello,
-    /// How others reach the balancer, as it reports.
-    pub reach: Option<String>,
     incoming: Streaming<BalancerMessage>,
     outgoing: mpsc::Sender<Result<BalancerDirective, Status>>,
 }
 
 struct Service {
     sessions: mpsc::Sender<Session>,
-    reads_requests: bool,
 }
 
 impl Balancers for Service {
@@ -46,7 +42,6 @@ impl Balancers for Service {
         request: Request<Streaming<BalancerMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let peer = rpc::caller(&request, Role::Balancer)?;
-        let reach = request.metadata().get(legacy::PEER).map(|said| said.to_str().unwrap().to_owned());
         let mut incoming = request.into_inner();
         let (outgoing, directives) = mpsc::channel(8);
         let sessions = self.sessions.clone();
@@ -58,13 +53,9 @@ impl Balancers for Service {
             };
             assert_eq!(peer.id, hello.name.as_str());
             // The test may be over.
-            let _ = sessions.send(Session { hello, reach, incoming, outgoing }).await;
+            let _ = sessions.send(Session { hello, incoming, outgoing }).await;
         });
-        let mut response: Response<Self::SessionStream> = Response::new(Box::pin(ReceiverStream::new(directives)));
-        if self.reads_requests {
-            response.metadata_mut().insert(legacy::READS, legacy::REQUESTS.parse().unwrap());
-        }
-        Ok(response)
+        Ok(pontoon_proto::session::response(directives, pontoon_model::NEWEST_LEVEL))
     }
 }
 
@@ -75,18 +66,12 @@ impl Drop for Controller {
 }
 
 impl Controller {
-    /// A controller that does not understand reports on requests yet.
     pub async fn start(authority: &Authority) -> Self {
-        Self::start_with(authority, false).await
-    }
-
-    pub async fn start_with(authority: &Authority, reads_requests: bool) -> Self {
         let credentials = Credentials::new(authority.issue(Role::Controller, "c1").unwrap()).unwrap();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (sender, sessions) = mpsc::channel(8);
-        let server = rpc::server(pontoon_enrol::needs)
-            .add_service(BalancersServer::new(Service { sessions: sender, reads_requests }));
+        let server = rpc::server(pontoon_enrol::needs).add_service(BalancersServer::new(Service { sessions: sender }));
         let incoming = tls::incoming(listener, credentials.clone());
         let task = pontoon_kit::spawn(async move { server.serve_with_incoming(incoming).await.unwrap() });
         Self { address, credentials, sessions, task }
@@ -115,15 +100,8 @@ impl Session {
             loop {
                 match self.incoming.next().await.expect("the session goes on").unwrap() {
                     BalancerMessage::Ack(ack) if wanted(ack) => return ack,
-                    BalancerMessage::Ack(_)
-                    | BalancerMessage::Ports(_)
-                    | BalancerMessage::Sources(_)
-                    | BalancerMessage::Wake { .. }
-                    | BalancerMessage::EdgeApplied(_) => {}
-                    BalancerMessage::Requests(_) | BalancerMessage::Tail(_) | BalancerMessage::Busy(_) => {
-                        panic!("this controller does not read it")
-                    }
                     BalancerMessage::Hello(_) => panic!("Hello comes once"),
+                    _ => {}
                 }
             }
         })
@@ -136,14 +114,8 @@ impl Session {
             loop {
                 match self.incoming.next().await.expect("the session goes on").unwrap() {
                     BalancerMessage::EdgeApplied(version) => return version,
-                    BalancerMessage::Ack(_)
-                    | BalancerMessage::Ports(_)
-                    | BalancerMessage::Sources(_)
-                    | BalancerMessage::Wake { .. } => {}
-                    BalancerMessage::Requests(_) | BalancerMessage::Tail(_) | BalancerMessage::Busy(_) => {
-                        panic!("this controller does not read it")
-                    }
                     BalancerMessage::Hello(_) => panic!("Hello comes once"),
+                    _ => {}
                 }
             }
         })

@@ -1,21 +1,18 @@
-//! Scripts that were written for a released version keep working.
+//! Scripts that were written for the last release keep working.
 
 use clap::{Arg, Command};
 
 use super::built;
 
-/// Every command, option and argument of the released versions, one per line. Add to it at each release; never remove a
-/// line.
+/// Every command, option and argument that the help of the last release shows, one per line. Replace it at each release.
 const RELEASED: &str = include_str!("released.txt");
-/// Every released command has these, so the list leaves them out.
-const GLOBAL: [&str; 3] = ["--context", "--help", "--output"];
 
 /// Looks the line up in the definition instead of parsing it, as `pontoon run` accepts any unknown option as a part of
 /// its command.
 fn is_accepted(command: &Command, line: &str) -> bool {
     let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
     match word.chars().next() {
-        None => GLOBAL.iter().all(|option| is_accepted(command, option)),
+        None => true,
         Some('-') => command.get_arguments().any(|argument| is_option(argument, word)),
         Some('<' | '[') => command.get_positionals().any(|argument| is_positional(argument, word)),
         Some(_) => command.find_subcommand(word).is_some_and(|subcommand| is_accepted(subcommand, rest)),
@@ -41,7 +38,7 @@ fn is_positional(argument: &Arg, word: &str) -> bool {
 fn every_released_command_option_and_argument_is_accepted() {
     let pontoon = built();
     let broken: Vec<&str> = RELEASED.lines().filter(|line| !is_accepted(&pontoon, line)).collect();
-    assert_eq!(broken, [""; 0], "these were released: keep them, if necessary as hidden aliases");
+    assert_eq!(broken, [""; 0], "these were released: keep them, or give the upgrade step in the changelog");
 }
 
 #[test]
@@ -50,4 +47,16 @@ fn a_removed_or_stricter_one_is_noticed() {
     for line in ["ship", "app rename", "run --quiet", "status [APP]", "app create [NAME]", "app create <NAME>..."] {
         assert!(!is_accepted(&pontoon, line), "{line}");
     }
+}
+
+#[test]
+fn the_help_shows_every_spelling() {
+    /// Only Pontoon itself runs them.
+    const INTERNAL: [&str; 2] = ["pre-receive", "pull"];
+    fn hidden(command: &Command) -> Vec<&str> {
+        let aliases = command.get_all_aliases().filter(|alias| !command.get_visible_aliases().any(|one| one == *alias));
+        let name = Some(command.get_name()).filter(|name| command.is_hide_set() && !INTERNAL.contains(name));
+        aliases.chain(name).chain(command.get_subcommands().flat_map(hidden)).collect()
+    }
+    assert_eq!(hidden(&built()), [""; 0]);
 }

@@ -56,7 +56,7 @@ pub fn run(verb: Verb, format: Format) -> anyhow::Result<()> {
 fn list(contexts: &Contexts) -> String {
     let row = |(name, context): (&str, &Context)| {
         let current = if contexts.current() == Some(name) { "*" } else { "" };
-        // Zero until the first command, and with controllers of an older version.
+        // Zero until the first command.
         let known = Some(context.known.len()).filter(|known| *known > 0);
         [current.to_owned(), name.to_owned(), output::or_none(known), context.url.join(", ")]
     };

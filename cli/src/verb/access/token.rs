@@ -28,7 +28,6 @@ pub enum Verb {
         join: bool,
     },
     /// Revoke a token
-    #[command(alias = "revoke")]
     Remove {
         /// Id of the token, as in `pontoon token list`
         id: AnyId,

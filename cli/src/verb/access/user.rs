@@ -20,7 +20,7 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Invite somebody: create an account, and print the link that sets it up
-    #[command(alias = "invite")]
+    #[command(visible_alias = "invite")]
     Create {
         #[command(flatten)]
         link: LinkArgs,
@@ -104,7 +104,6 @@ pub enum SessionVerb {
     /// List your sessions; a cluster admin sees those of everybody
     List,
     /// End a session
-    #[command(alias = "end")]
     Remove {
         /// Id of the session, as in `pontoon session list`
         id: TokenId,

@@ -4,13 +4,13 @@ use std::io::{self, IsTerminal};
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use pontoon_api::apps::{Lock, Protection};
+use pontoon_api::apps::Lock;
 use pontoon_api::{App, CreateApp, call};
 use pontoon_model::{AppLimits, AppName, MemoryBytes};
 
 use super::label;
 use crate::args::AppArg;
-use crate::client::{Client, released};
+use crate::client::Client;
 use crate::error::Usage;
 use crate::output::{self, age, or_none, pairs, table};
 use crate::session::{Session, app_of};
@@ -46,13 +46,10 @@ pub enum Verb {
     /// List or change an app's labels
     Label(label::LabelArgs),
     /// Lock an app, with its volumes and snapshots, against deletion
-    #[command(alias = "protect")]
     Lock(Which),
     /// Allow an app to be deleted again
-    #[command(alias = "unprotect")]
     Unlock(Which),
     /// Remove an app with its releases, environment and servos
-    #[command(alias = "destroy")]
     Remove {
         #[command(flatten)]
         which: Which,
@@ -152,12 +149,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 
 pub(crate) async fn lock(session: &Session, name: &AppName, locked: bool) -> anyhow::Result<()> {
     let client = &session.client;
-    let changed = match client.send(call::lock_app(name, &Lock { locked })).await {
-        Err(error) if released::lacks_endpoint(&error) => {
-            client.send(call::protect_app(name, &Protection { protected: locked })).await?
-        }
-        answer => answer?,
-    };
+    let changed = client.send(call::lock_app(name, &Lock { locked })).await?;
     if !locked
         && let App { locked: true, project: Some(project), .. } = client.send(call::show_app(name)).await?
         && client.send(call::show_project(&project)).await?.locked

@@ -24,7 +24,7 @@ pub enum Verb {
     /// Set variables from a file or standard input; deploys a new release if the app is live
     Import(ImportArgs),
     /// Remove variables; deploys a new release if the app is live
-    #[command(alias = "remove")]
+    #[command(visible_alias = "remove")]
     Unset(UnsetArgs),
     /// List the variables; values are hidden by default
     List(ListArgs),

@@ -81,12 +81,7 @@ pub(super) async fn default_servo(session: &Session, app: &AppName) -> anyhow::R
     if servos.len() < 2 || servos.iter().any(|servo| servo.process == ProcessName::web()) {
         return choose(app, &servos);
     }
-    // Controllers of the first release know no services.
-    let services = session
-        .client
-        .send(call::list_services())
-        .await
-        .or_else(|error| if error.is_not_found() { Ok(Vec::new()) } else { Err(error) })?;
+    let services = session.client.send(call::list_services()).await?;
     let replication = services.into_iter().find(|service| service.name == *app).and_then(|service| service.replication);
     let Some(members) = replication.map(|replication| replication.members).filter(|members| !members.is_empty()) else {
         return choose(app, &servos);

@@ -41,10 +41,6 @@ pub enum Command {
     /// List or run an app's cron jobs
     #[command(subcommand)]
     Cron(cron::Verb),
-
-    // A released spelling.
-    #[command(hide = true)]
-    Label(label::LabelArgs),
 }
 
 /// Returns the exit code.
@@ -60,7 +56,6 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
             Command::Cp(args) => cp::run(session, args).await,
             Command::Exec(args) => return exec::run(session, args).await,
             Command::Cron(verb) => cron::run(session, verb).await,
-            Command::Label(args) => label::run(session, args).await,
         }
         .map(|()| 0)
     })

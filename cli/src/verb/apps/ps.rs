@@ -25,7 +25,7 @@ pub async fn run(session: &Session, args: &PsArgs) -> anyhow::Result<()> {
         return Ok(output::print(session.format, &servo, one)?);
     }
     let servos = session.client.send(call::list_servos(&app)).await?;
-    // Older controllers do not know it.
+    // The list is useful without it.
     let usage = if session.format == Format::Table {
         session.client.send(call::show_usage()).await.unwrap_or_default()
     } else {

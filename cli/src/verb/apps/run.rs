@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::terminal::{self, Entry, Streams};
 use crate::args::{AppArg, Format};
-use crate::client::{Client, ClientError, released};
+use crate::client::{Client, ClientError};
 use crate::error::{Interrupted, Usage};
 use crate::follow::{FollowError, Follower};
 use crate::progress::Progress;
@@ -120,9 +120,7 @@ async fn in_session(
     let prints_json = session.format == Format::Json && streams.output.is_none();
     let (client, is_users_command) = (&session.client, streams.input.is_none() && streams.output.is_none());
     let run = RunOneOff { terminal: true, ..run.clone() };
-    let started = start(client, app, &run)
-        .await
-        .map_err(|error| if released::lacks_field(&error, "terminal") { ClientError::NoTerminals } else { error })?;
+    let started = start(client, app, &run).await?;
     let servo = started.id;
     let entry = Entry {
         app: app.clone(),
@@ -171,9 +169,9 @@ async fn last_note(client: &Client, app: &AppName, id: ServoId) -> Option<String
     }
 }
 
-/// Whether the cluster, or the host that was chosen, has no terminal sessions.
+/// Whether servos are plain processes.
 fn lacks_terminals(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<ClientError>().is_some_and(released::lacks_terminals)
+    matches!(error.downcast_ref(), Some(ClientError::Refused { message, .. }) if message.contains(pontoon_api::WITHOUT_TERMINALS))
 }
 
 /// Waits until the servo of a session runs, or has ended early.

@@ -1,7 +1,7 @@
 //! `pontoon build list`: the builds that wait, run or have ended.
 
 use anyhow::anyhow;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use pontoon_api::query::{AppQuery, OutputQuery};
 use pontoon_api::{Build, call};
 use pontoon_model::{AppName, BuildId};
@@ -11,17 +11,6 @@ use crate::args::AppArg;
 use crate::follow::print_line;
 use crate::output::{self, age, table};
 use crate::session::Session;
-
-/// Arguments of the released `builds`, which lists without a verb.
-#[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true)]
-#[command(mut_arg("app", |app| app.help("List only the builds of this app")))]
-pub struct BuildsArgs {
-    #[command(subcommand)]
-    pub verb: Option<Verb>,
-    #[command(flatten)]
-    pub app: AppArg,
-}
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -34,17 +23,10 @@ pub enum Verb {
         build: BuildId,
     },
     /// Print the log of a build, and follow it until the build finishes
-    #[command(alias = "log")]
     Logs {
         /// Build to show, e.g. b12
         build: BuildId,
     },
-}
-
-impl From<BuildsArgs> for Verb {
-    fn from(args: BuildsArgs) -> Self {
-        args.verb.unwrap_or(Self::List(args.app))
-    }
 }
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {

@@ -22,11 +22,7 @@ pub enum Canary {
     /// Change the canary's share of the requests
     Set(SetArgs),
     /// Show the canary
-    #[command(alias = "status")]
     Show(AppArg),
-    /// Make the canary the live release, which gets all requests
-    #[command(hide = true)]
-    Promote(WaitedArgs),
     /// Stop the canary; the live release gets all requests again
     Stop(AppArg),
 }
@@ -140,12 +136,6 @@ pub async fn canary(session: &Session, verb: Canary) -> anyhow::Result<()> {
             let mut all = session.client.send(call::list_beside(&app_of(&app)?)).await?;
             all.retain(|beside| beside.share > 0);
             Ok(output::print(session.format, &all, |all| list(all))?)
-        }
-        Canary::Promote(args) => {
-            let app = app_of(&args.app)?;
-            let release = the_canary(session, &app).await?;
-            let changed = session.client.send(call::promote_beside(&app, release, &Promote { version: None })).await?;
-            wait::change(session, &app, changed, &args.wait, "promoting").await
         }
         Canary::Stop(app) => {
             let app = app_of(&app)?;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use pontoon_api::call;
 use pontoon_api::query::DeployProjectQuery;
 use pontoon_model::{Grant, ProjectName};
@@ -14,7 +14,6 @@ use serde_json::json;
 use super::deploy::DeployArgs;
 use super::project::follow;
 use crate::args::Format;
-use crate::client::released;
 use crate::compose::Disk;
 use crate::error::Usage;
 use crate::output::{self, table};
@@ -84,9 +83,6 @@ fn refused(path: &Path) -> String {
 pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
     let local = Local::open(&args)?;
     let stored = match session.client.send(call::show_project_env(&local.name)).await {
-        Err(error) if released::lacks_endpoint(&error) => {
-            bail!("nothing was changed: the controller is too old for compose files; run `pontoon upgrade` first")
-        }
         // A token that only deploys cannot read them. The controller fills them in all the same.
         Err(error) if error.is_not_found() || error.code() == Some(pontoon_api::ErrorCode::Forbidden) => Values::new(),
         found => found?,

@@ -1,22 +1,12 @@
 //! `pontoon deployment list`: how an app's releases went live, or why they did not.
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use pontoon_api::{Deployment, call};
 use pontoon_model::DeploymentId;
 
 use crate::args::AppArg;
 use crate::output::{self, age, table};
 use crate::session::{Session, app_of};
-
-/// Arguments of the released `deployments`, which lists without a verb.
-#[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true)]
-pub struct DeploymentsArgs {
-    #[command(subcommand)]
-    pub verb: Option<Verb>,
-    #[command(flatten)]
-    pub app: AppArg,
-}
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -29,12 +19,6 @@ pub enum Verb {
         #[command(flatten)]
         app: AppArg,
     },
-}
-
-impl From<DeploymentsArgs> for Verb {
-    fn from(args: DeploymentsArgs) -> Self {
-        args.verb.unwrap_or(Self::List(args.app))
-    }
 }
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {

@@ -124,7 +124,7 @@ async fn ask(client: &Client, app: &AppName) -> Result<History, ClientError> {
     };
     let releases = client.send(call::list_releases(app)).await?;
     let stored = match client.send(call::show_settings(app)).await {
-        // Released controllers have none, and viewers may not read commands.
+        // Viewers may not read commands.
         Err(error) if error.code().is_some() => Default::default(),
         settings => settings?.stored,
     };

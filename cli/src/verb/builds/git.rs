@@ -31,7 +31,7 @@ pub enum Verb {
     /// Deploy a branch of a repository now, and after every push
     Connect(connect::ConnectArgs),
     /// Show the connected repository, its newest commit, and the previews of its pull requests
-    #[command(alias = "status")]
+    #[command(visible_alias = "status")]
     Show(AppArg),
     /// Check the repository now, and retry what has failed
     Sync(AppArg),

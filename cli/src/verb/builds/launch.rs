@@ -18,9 +18,6 @@ use super::{dry_run, which_app};
 use crate::client::Client;
 use crate::{operation, output};
 
-/// The feature level that has stored settings.
-const STORED_SETTINGS: u32 = 7;
-
 /// The plan that the user has agreed to. `None` if the app has been built before, or lacks nothing.
 pub(super) async fn agree(
     client: &Client,
@@ -29,9 +26,6 @@ pub(super) async fn agree(
     archive: &Path,
 ) -> anyhow::Result<Option<Proposal>> {
     let Some(mut history) = history(client, app, existing).await? else { return Ok(None) };
-    if history.is_below_level_7 && !args.set.is_empty() {
-        bail!("--set needs feature level 7; finish the upgrade with `pontoon upgrade --finalize`. Nothing was changed");
-    }
     history.stored.extend(args.set.clone());
     let Prepared { inspection, detected, .. } = dry_run::prepare(archive, history.clone()).await?;
     let mut plan = proposal::of(&inspection, &detected, &history);
@@ -83,9 +77,7 @@ async fn history(client: &Client, app: &AppName, existing: Option<&App>) -> anyh
         };
         history.memory = row.scale.get(&ProcessName::web()).map(|scale| scale.memory);
     }
-    history.is_below_level_7 = client.send(call::show_status()).await?.feature_level < STORED_SETTINGS;
-    history.keeps_former_defaults = history.is_below_level_7;
-    if existing.is_some() && !history.is_below_level_7 {
+    if existing.is_some() {
         history.stored = client.send(call::show_settings(app)).await?.stored;
     }
     // A member of a project may not list them.
@@ -145,7 +137,7 @@ pub(crate) async fn unasked(
     source: &Source,
     no_database: bool,
 ) -> anyhow::Result<Vec<String>> {
-    let Some(plan) = source.proposal.clone().filter(|plan| plan.has_stored_settings) else { return Ok(Vec::new()) };
+    let Some(plan) = source.proposal.clone() else { return Ok(Vec::new()) };
     let plan = if no_database { plan.without_databases() } else { plan };
     if !plan.has_steps() {
         return Ok(Vec::new());

@@ -27,7 +27,7 @@ pub(crate) mod which_app;
 
 use clap::Subcommand;
 
-use crate::args::{AppArg, GlobalArgs};
+use crate::args::GlobalArgs;
 use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
@@ -68,16 +68,8 @@ pub enum Command {
     /// Make a preview, a canary or the build of another app the live release
     Promote(canary::PromoteArgs),
     /// Update apps to newer images of their tags, or build base images
-    #[command(subcommand, alias = "images")]
+    #[command(subcommand)]
     Image(images::Verb),
-
-    // Released spellings.
-    #[command(hide = true)]
-    Builds(build::BuildsArgs),
-    #[command(hide = true)]
-    Deployments(deployments::DeploymentsArgs),
-    #[command(hide = true)]
-    Releases(AppArg),
 }
 
 /// Returns the exit code.
@@ -96,10 +88,8 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
         Command::Template(verb) => Session::run(global, async |session| template::run(session, verb).await),
         Command::Registry(verb) => Session::run(global, async |session| registry::run(session, verb).await),
         Command::Build(verb) => Session::run(global, async |session| build::run(session, verb).await),
-        Command::Builds(args) => return run(Command::Build(args.into()), global),
         Command::Deployment(verb) => Session::run(global, async |session| deployments::run(session, verb).await),
-        Command::Deployments(args) => return run(Command::Deployment(args.into()), global),
-        Command::Release(releases::Verb::List(app)) | Command::Releases(app) => {
+        Command::Release(releases::Verb::List(app)) => {
             Session::run(global, async |session| releases::run(session, &app).await)
         }
         Command::Rollback(args) => Session::run(global, async |session| rollback::run(session, args).await),

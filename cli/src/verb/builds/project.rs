@@ -46,7 +46,6 @@ pub enum Verb {
     /// Remove the lock of a project; its apps keep their own locks
     Unlock(Name),
     /// Remove a project with all its apps; its volumes and variables are kept by default
-    #[command(alias = "destroy")]
     Remove(DestroyArgs),
 }
 

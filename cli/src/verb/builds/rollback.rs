@@ -7,7 +7,6 @@ use pontoon_kit::clock;
 use pontoon_model::{AppName, DeploymentId, Downgrade};
 
 use crate::args::{AppArg, WaitArg};
-use crate::client::Client;
 use crate::confirm::YesArg;
 use crate::release_ref::ReleaseRef;
 use crate::session::{Session, app_of};
@@ -68,7 +67,7 @@ pub async fn run(session: &Session, args: RollbackArgs) -> anyhow::Result<()> {
 
 async fn with_data(session: &Session, app: &AppName, request: RollBackWithData, yes: &YesArg) -> anyhow::Result<()> {
     let client = &session.client;
-    let planned = operation::accepted(client, client.send(call::roll_back_with_data(app, &request)).await).await?;
+    let planned = client.send(call::roll_back_with_data(app, &request)).await?;
     let names = |all: &[AppName]| Vec::from_iter(all.iter().map(AppName::as_str)).join(", ");
     let (to, at, databases) = (planned.to, planned.restore_point, names(&planned.databases));
     let discarded = format!("all writes to {databases} since {} ({} ago)", clock::rfc3339(at / 1000), output::age(at));
@@ -95,27 +94,6 @@ async fn with_data(session: &Session, app: &AppName, request: RollBackWithData, 
     let undo = operation::until_done(client, operation::started(started.operation)?).await?.undo;
     let mut done = format!("undid {undone}: {app} runs the code of {to}, without {discarded}{others}.");
     done.extend(planned.downgrades.iter().map(|downgrade| format!(" {}.", downgrade.as_result())));
-    let way_back = if undo.is_empty() { from_archives(client, &planned.databases).await } else { undo.join("\n") };
+    let way_back = undo.join("\n");
     Ok(output::print(session.format, &started, |_| format!("{done}\n{way_back}"))?)
-}
-
-/// Below feature level 7, no command restores the replaced files.
-async fn from_archives(client: &Client, databases: &[AppName]) -> String {
-    let mut done = "The old files are set aside, and only they have the last commits.".to_owned();
-    for database in databases {
-        done.push_str(&match end_of_former_archive(client, database).await {
-            Some(end) => format!(
-                " `pontoon db restore {database} --at {end} --into {database}-later` makes a database with the writes up to that time."
-            ),
-            None => format!(" `pontoon db show {database}` lists the times that can be restored."),
-        });
-    }
-    done
-}
-
-/// To the millisecond: a rounded time would lose the last writes, or be refused.
-async fn end_of_former_archive(client: &Client, database: &AppName) -> Option<jiff::Timestamp> {
-    let ranges = client.send(call::show_data(database)).await.ok()?.restorable;
-    let end = ranges.iter().filter(|range| !range.is_open).map(|range| range.until).max()?;
-    jiff::Timestamp::from_millisecond(end.0.try_into().ok()?).ok()
 }

@@ -26,7 +26,7 @@ pub enum Verb {
         change: ChangeArgs,
     },
     /// Remove stored settings, and deploy without them; the files of a volume are kept
-    #[command(alias = "remove")]
+    #[command(visible_alias = "remove")]
     Unset {
         /// Settings to remove
         #[arg(required = true, value_name = "KEY")]

@@ -43,7 +43,7 @@ pub enum Verb {
 #[derive(Debug, Subcommand)]
 pub enum Source {
     /// Add a catalogue
-    #[command(alias = "add")]
+    #[command(visible_alias = "add")]
     Create {
         /// URL of Coolify's service-templates-latest.json, or of Dokploy's meta.json or its folder
         url: String,

@@ -37,7 +37,6 @@ pub enum Verb {
     /// List the stored backups
     List,
     /// Make a backup now
-    #[command(alias = "now")]
     Create(NowArgs),
     /// Check now that all controllers see the target, and that no backup, build, snapshot or WAL is missing there
     Check(NowArgs),

@@ -17,7 +17,7 @@ pub enum Verb {
     /// List the links of an app
     List(AppArg),
     /// Let the app connect to TARGET.internal, and restart it
-    #[command(alias = "add")]
+    #[command(visible_alias = "add")]
     Create {
         /// App to connect to
         target: AppName,

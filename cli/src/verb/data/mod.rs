@@ -19,7 +19,7 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Create databases, attach them to apps, back them up and restore them
-    #[command(subcommand, alias = "service")]
+    #[command(subcommand)]
     Db(service::Verb),
     /// Connect apps to each other by internal host names
     #[command(subcommand)]
@@ -30,17 +30,12 @@ pub enum Command {
     /// Make an app and its databases survive the loss of a site
     Protect(protect::ProtectArgs),
     /// Back up the whole cluster, on a schedule or into a file, and restore it
-    Backup(backup::BackupArgs),
+    #[command(subcommand)]
+    Backup(backup::Verb),
 
     /// List what was deleted in the last 48 hours, and bring it back
     #[command(subcommand)]
     Trash(trash::Verb),
-    // Released spellings.
-    #[command(subcommand, hide = true)]
-    Backups(backups::Verb),
-    #[cfg(feature = "server")]
-    #[command(hide = true)]
-    Restore(restore::RestoreArgs),
 }
 
 /// Returns the exit code.
@@ -50,11 +45,8 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
         Command::Link(verb) => Session::run(global, async |session| link::run(session, verb).await),
         Command::Volume(verb) => Session::run(global, async |session| volume::run(session, verb).await),
         Command::Protect(args) => Session::run(global, async |session| protect::run(session, args).await),
-        Command::Backup(args) => backup::run(args, global),
+        Command::Backup(verb) => backup::run(verb, global),
         Command::Trash(verb) => trash::run(verb, global),
-        Command::Backups(verb) => Session::run(global, async |session| backups::run(session, verb).await),
-        #[cfg(feature = "server")]
-        Command::Restore(args) => restore::run(&args, global.output),
     }
     .map(|()| 0)
 }

@@ -105,7 +105,7 @@ pub enum Verb {
     /// Add an asynchronous standby of a PostgreSQL database in another site
     Standby(create::StandbyArgs),
     /// Fail over: promote a standby to primary, and switch all attached apps to it
-    #[command(alias = "promote")]
+    #[command(visible_alias = "promote")]
     Failover {
         #[command(flatten)]
         service: NameArg,
@@ -120,7 +120,6 @@ pub enum Verb {
     /// Allow a database to be deleted again
     Unlock(NameArg),
     /// Make a final backup, and remove the database
-    #[command(alias = "destroy")]
     Remove {
         #[command(flatten)]
         service: NameArg,

@@ -10,7 +10,6 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Show the current CA, and the machines that still have a certificate from the previous one
-    #[command(alias = "status")]
     Show,
     /// Create a new CA; the old one is trusted until every machine has a new certificate
     Rotate,

@@ -77,13 +77,11 @@ pub enum MembershipVerb {
         keep_trust: bool,
     },
     /// Make a learner a voter
-    #[command(alias = "promote")]
     MakeVoter {
         /// Name of the controller
         name: ControllerName,
     },
     /// Make one of two voters a learner, so that changes no longer need both; it votes again with a third
-    #[command(alias = "demote")]
     MakeLearner {
         /// Name of the controller
         name: ControllerName,

@@ -15,7 +15,6 @@ use super::machine::revoked_message;
 use super::{balance, reboot};
 use crate::args::parse_duration;
 use crate::client::Client;
-use crate::client::released::{lacks_endpoint, lacks_method};
 use crate::progress::Progress;
 use crate::session::Session;
 use crate::{labels, output, wait};
@@ -89,11 +88,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 
 /// Refuses a drain that could not end. `instead` is the way out.
 pub(super) async fn check_drain(client: &Client, name: &HostName, instead: &str) -> anyhow::Result<()> {
-    let obstacles = match client.send(call::check_drain(name)).await {
-        // A released controller answers that it knows no such request.
-        Err(error) if lacks_endpoint(&error) || lacks_method(&error) => return Ok(()),
-        check => check?.obstacles,
-    };
+    let obstacles = client.send(call::check_drain(name)).await?.obstacles;
     ensure!(
         obstacles.is_empty(),
         "{name} cannot be emptied, and was not changed:\n  {}\n{instead}",
@@ -189,11 +184,7 @@ async fn check_no_volumes(client: &Client, name: &HostName, purpose: Purpose) ->
 
 /// The names as a list, or `None` if the host has no volume.
 async fn apps_with_volumes(client: &Client, name: &HostName) -> anyhow::Result<Option<String>> {
-    let volumes = match client.send(call::list_volumes()).await {
-        // The first release has no volumes.
-        Err(error) if lacks_endpoint(&error) => return Ok(None),
-        volumes => volumes?,
-    };
+    let volumes = client.send(call::list_volumes()).await?;
     let apps: BTreeSet<_> =
         volumes.iter().filter(|volume| volume.host == *name).map(|volume| volume.app.as_str()).collect();
     Ok((!apps.is_empty()).then(|| Vec::from_iter(apps).join(", ")))

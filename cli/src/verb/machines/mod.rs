@@ -67,19 +67,6 @@ pub enum Command {
     Rescue(Box<install::rescue::RescueArgs>),
     /// Collect versions, status, network and recent logs for a bug report, without secrets
     SupportBundle(support_bundle::SupportBundleArgs),
-    // Released spellings.
-    #[command(hide = true)]
-    Machines,
-    #[command(hide = true)]
-    Hosts,
-    #[command(hide = true)]
-    Controllers(controllers::ControllersArgs),
-    #[command(hide = true)]
-    Balancers,
-    #[command(hide = true)]
-    Network,
-    #[command(hide = true)]
-    Revoke(machine::RevokeArgs),
 }
 
 /// Returns the exit code.
@@ -88,17 +75,11 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
         Command::Machine(verb) => machine::run(verb, global),
         #[cfg(feature = "server")]
         Command::Setup(args) => install::setup::run(&args, global.output),
-        Command::Hosts => Session::run(global, async |session| hosts::run(session).await),
         Command::Host(verb) => Session::run(global, async |session| host::run(session, verb).await),
         #[cfg(feature = "server")]
         Command::Agent(args) => roles::agent(args, global.output),
-        Command::Controllers(args) => Session::run(global, async |session| controllers::run(session, &args).await),
         Command::Controller(args) => controller::run(args, global),
-        Command::Balancers => Session::run(global, async |session| balancer::list(session).await),
         Command::Balancer(args) => balancer::run(args, global),
-        Command::Network => Session::run(global, async |session| network::run(session).await),
-        Command::Machines => Session::run(global, async |session| machine::list(session).await),
-        Command::Revoke(args) => Session::run(global, async |session| machine::revoke(session, &args).await),
         Command::Ca(verb) => Session::run(global, async |session| ca::run(session, verb).await),
         Command::MaintenanceWindow(verb) => Session::run(global, async |session| maintenance::run(session, verb).await),
         Command::Rescue(args) => install::rescue::run(&args, global),

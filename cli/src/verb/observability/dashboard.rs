@@ -107,7 +107,6 @@ pub async fn run(session: &Session, args: DashboardArgs) -> anyhow::Result<()> {
         }
         None => {}
     }
-    // Released controllers have no such endpoint.
     let address = client.send(call::show_dashboard()).await.ok().flatten().map(|dashboard| dashboard.url);
     let is_at_address = address.as_deref() == Some(client.current_url());
     let address = address.filter(|_| !args.direct || is_at_address);

@@ -24,7 +24,7 @@ pub struct DrillArgs {
 pub async fn run(session: &Session, DrillArgs { site, yes }: DrillArgs) -> anyhow::Result<()> {
     let client = &session.client;
     let preview = client.send(call::preview_drill(&site).linearizable()).await;
-    let DrillPreview { prediction, obstacles } = operation::accepted(client, preview).await?;
+    let DrillPreview { prediction, obstacles } = preview?;
     output::note(&show_outage(&prediction, None));
     if !obstacles.is_empty() {
         let list: String = obstacles.iter().map(|obstacle| format!("\n  - {}", output::one_line(obstacle))).collect();

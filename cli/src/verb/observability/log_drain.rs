@@ -15,7 +15,7 @@ use crate::small_file::{self, MOST_SECRET};
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Forward app logs to a log server
-    #[command(alias = "add")]
+    #[command(visible_alias = "add")]
     Create(CreateArgs),
     /// List the log drains and their delivery status
     List,

@@ -42,12 +42,6 @@ pub enum Command {
     /// Forward app logs to syslog or HTTPS endpoints
     #[command(subcommand)]
     LogDrain(log_drain::Verb),
-
-    // Released spellings.
-    #[command(hide = true)]
-    Requests(requests::RequestsArgs),
-    #[command(hide = true)]
-    TailRequests(requests::TailArgs),
 }
 
 /// Returns the exit code.
@@ -60,8 +54,6 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
             Command::Logs(args) => logs::run(session, args).await,
             Command::Top(args) => top::run(session, args).await,
             Command::History(args) => history::run(session, args).await,
-            Command::Requests(args) => requests::show(session, &args).await,
-            Command::TailRequests(args) => requests::tail(session, &args).await,
             Command::Events(args) => events::run(session, args).await,
             Command::Operation(verb) => operation::run(session, verb).await,
             Command::Webhook(verb) => webhook::run(session, verb).await,

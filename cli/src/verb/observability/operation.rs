@@ -38,8 +38,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let (client, format) = (&session.client, session.format);
     match verb {
         Verb::List { app } => {
-            let listed =
-                operation::accepted(client, client.send(call::list_operations(&AppQuery { app })).await).await?;
+            let listed = client.send(call::list_operations(&AppQuery { app })).await?;
             output::print(format, &listed[..], list)?;
         }
         Verb::Show(IdArg { id }) => output::print(format, &client.send(call::show_operation(id)).await?, show)?,

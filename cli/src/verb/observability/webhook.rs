@@ -12,7 +12,7 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Send events to a URL, and print the signing key
-    #[command(alias = "add")]
+    #[command(visible_alias = "add")]
     Create(CreateArgs),
     /// List the webhooks and their delivery errors
     List,

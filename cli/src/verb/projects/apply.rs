@@ -151,7 +151,7 @@ async fn send(
             crate::verb::apps::app::inherited_data(client, app).await.iter().for_each(|note| output::note(note));
         }
         AppChange::CreateDatabase(service) => {
-            let created = operation::accepted(client, client.send(call::create_service(service)).await).await?;
+            let created = client.send(call::create_service(service)).await?;
             operation::follow(client, operation::started(created.operation)?).await?;
         }
         AppChange::AddExtensions(extensions) => {

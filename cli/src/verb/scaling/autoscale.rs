@@ -23,7 +23,6 @@ pub enum Verb {
         app: AppArg,
     },
     /// Show past scaling decisions and their reasons
-    #[command(alias = "log")]
     Logs {
         #[command(flatten)]
         app: AppArg,

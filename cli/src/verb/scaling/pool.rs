@@ -29,7 +29,6 @@ pub enum Verb {
     /// List the pools with their machines
     List,
     /// Show a pool's scaling events and their reasons
-    #[command(alias = "log")]
     Logs {
         /// Name of the pool
         name: String,

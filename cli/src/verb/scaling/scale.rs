@@ -141,7 +141,7 @@ async fn note_shared_files(client: &Client, app: &AppName) {
 }
 
 async fn note_autoscaling(client: &Client, app: &AppName, changes: &[SetScale]) {
-    // Not fatal: the scale is set, and controllers of the first release have no autoscaling.
+    // Not fatal: the scale is set.
     let Ok(autoscale) = client.send(call::show_autoscale(app)).await else { return };
     for process in changes.iter().filter(|change| change.count.is_some()).filter_map(|change| change.process.as_ref()) {
         if autoscale.rules.contains_key(process) {

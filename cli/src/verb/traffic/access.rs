@@ -10,15 +10,6 @@ use crate::output::{self, NONE, table};
 use crate::session::{Session, app_of};
 use crate::silent::read_login;
 
-/// The verbs of the released `access`.
-#[derive(Debug, Subcommand)]
-pub enum ReleasedVerb {
-    /// Redirect example.org to www.example.org or vice versa
-    Www(WwwArgs),
-    #[command(flatten)]
-    Auth(Verb),
-}
-
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Show who may visit, and the www redirect

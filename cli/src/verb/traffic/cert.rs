@@ -20,7 +20,7 @@ use crate::small_file::{self, MOST_PEM};
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Upload a certificate and its key
-    #[command(alias = "add")]
+    #[command(visible_alias = "add")]
     Create(CreateArgs),
     /// List the certificates
     List,
@@ -139,7 +139,7 @@ async fn note_missing(session: &Session) -> anyhow::Result<()> {
     if session.format != Format::Table {
         return Ok(());
     }
-    // An older controller does not have this endpoint; the list of certificates is printed already.
+    // Not fatal: the list of certificates is printed already.
     let Ok(acme) = session.client.send(call::show_acme()).await else { return Ok(()) };
     let lacking =
         |one: &&HostName| matches!(one.certificate.certificate, CertificateState::Waits | CertificateState::Wildcard);

@@ -23,7 +23,7 @@ use crate::verb::builds::which_app;
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Add a domain with HTTPS to an app, and print the DNS records to create
-    #[command(alias = "add")]
+    #[command(visible_alias = "add")]
     Create(CreateArgs),
     /// Remove a domain from an app
     Remove(DomainArgs),
@@ -175,7 +175,7 @@ async fn add(session: &Session, args: &CreateArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// For released controllers, which do not name the records.
+/// For a caller that may not see the exact ones.
 pub(super) async fn note_records(session: &Session, host: &str) {
     if session.format == Format::Table {
         // A token for one app may not list the balancers; the records are then described in general.

@@ -33,12 +33,6 @@ pub enum Command {
     /// Expose TCP processes on balancer ports
     #[command(subcommand)]
     Port(port::Verb),
-
-    // Released spellings.
-    #[command(subcommand, hide = true)]
-    Access(access::ReleasedVerb),
-    #[command(hide = true)]
-    Routes,
 }
 
 /// Returns the exit code.
@@ -49,11 +43,8 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
             Command::Cert(verb) => cert::run(session, verb).await,
             Command::Acme(verb) => acme::run(session, verb).await,
             Command::Http(verb) => http::run(session, verb).await,
-            Command::Access(access::ReleasedVerb::Www(args)) => access::www(session, args).await,
-            Command::Access(access::ReleasedVerb::Auth(verb)) => access::run(session, verb).await,
             Command::Maintenance(args) => http::maintenance(session, args).await,
             Command::Port(verb) => port::run(session, verb).await,
-            Command::Routes => routes::run(session).await,
         }
         .map(|()| 0)
     })

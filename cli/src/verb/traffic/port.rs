@@ -18,7 +18,7 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Expose a TCP process on a port of every balancer, or change the port's settings
-    #[command(alias = "add")]
+    #[command(visible_alias = "add")]
     Create(CreateArgs),
     /// Close a port on all balancers
     Remove {

@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pontoon_core::command::SetTiming;
 use pontoon_core::{KeyedCommand, State};
-use pontoon_model::wire::Wire;
 use pontoon_model::{ChosenTiming, ControllerId};
 use pontoon_proto::{DescribeRequest, MeasureRequest, MeasuredReply};
 use tokio::sync::watch;
@@ -244,7 +243,7 @@ impl TimingTask {
 
     async fn choose(&self, chooser: &mut Chooser, measured: &Measured) -> Result<(), String> {
         let (now, feature_level) = self.feed.look(|state: &State| (state.chosen_timing(), state.feature_level()));
-        let readable = feature_level >= ChosenTiming::LEVEL;
+        let readable = feature_level >= pontoon_core::level::OLDEST;
         if !self.chosen.pace.is_auto() || !readable {
             return Ok(());
         }

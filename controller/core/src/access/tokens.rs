@@ -38,9 +38,6 @@ impl State {
             return Err(Rejected::invalid("the lifetime of a token must be above zero and at most ten years"));
         }
         for scope in &command.scopes {
-            if !scope.is_released() && self.header.feature_level < crate::level::WALLS {
-                return Err(Rejected::needs_level(crate::level::WALLS));
-            }
             if let Some(project) = scope.project() {
                 self.project_or_reject(project)?;
             }

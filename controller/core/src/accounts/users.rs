@@ -7,7 +7,6 @@ use pontoon_model::{Digest, ProjectName, TokenId};
 
 use super::commands::{ChangeUser, UserChange};
 use super::sign_in::use_code;
-use crate::level::FRESH_INVITATIONS;
 use crate::outcome::Rejected;
 use crate::state::State;
 
@@ -36,9 +35,9 @@ impl State {
                 self.check_roles(roles)?;
                 self.sign_in_mut().removed.remove(email);
                 user.invitation = Some(self.one_time_secret(*invitation, *ttl)?);
-                user.roles = match self.header.feature_level >= FRESH_INVITATIONS {
-                    true => roles.clone(),
-                    false => user.roles.union(roles),
+                user.roles = match self.predates_fresh_invitations() {
+                    false => roles.clone(),
+                    true => user.roles.union(roles),
                 };
             }
             UserChange::Reset { invitation, ttl, totp } => {
@@ -56,7 +55,7 @@ impl State {
             }
             UserChange::EnableTotp { totp, keep } => {
                 self.check_secret(&totp.secret)?;
-                let since = if self.feature_level() >= crate::level::TRASH { self.header.time } else { totp.since };
+                let since = if self.predates_trash() { totp.since } else { self.header.time };
                 if user.totp.replace(pontoon_model::accounts::Totp { since, ..totp.clone() }).is_some() {
                     return Err(Rejected::invalid("you already have a second factor; turn it off first"));
                 }

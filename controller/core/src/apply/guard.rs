@@ -2,15 +2,14 @@
 
 use super::needs_deduplication;
 use crate::command::{Advance, Command};
-use crate::level::RULES;
 use crate::operations::image_update;
-use crate::outcome::{Outcome, Rejected};
+use crate::outcome::Outcome;
 use crate::rules;
 use crate::state::State;
 
 impl State {
     pub(super) fn apply_within_rules(&mut self, command: &Command) -> Outcome {
-        if self.feature_level() < RULES || !can_be_refused(command) {
+        if self.predates_rules() || !can_be_refused(command) {
             return self.apply_command(command);
         }
         let mut trial = self.clone();
@@ -19,19 +18,6 @@ impl State {
         image_update::note_changed_writers(self, &mut trial);
         self.adopt(trial);
         Ok(reply)
-    }
-
-    /// Below level 7, `apply` must accept what older controllers do, so the proposer checks the rules instead.
-    pub fn check_rules_before_proposing(&self, command: &Command) -> Result<(), Rejected> {
-        if self.feature_level() >= RULES || !can_be_refused(command) {
-            return Ok(());
-        }
-        let mut trial = self.clone();
-        match trial.apply_command(command) {
-            Ok(_) => rules::check(self, &trial),
-            // It may be the retry of a command that has succeeded.
-            Err(_) => Ok(()),
-        }
     }
 }
 

@@ -1,14 +1,11 @@
 //! Applies commands to the state. This is deterministic, never fails halfway, and applies or rejects a command as a whole.
 
 mod guard;
-mod level_7;
 mod ops;
 
-use pontoon_model::{AppName, BuildFacts, TokenId};
+use pontoon_model::{AppName, TokenId};
 
 use crate::apps::commands::{Rollback, RollbackFiles, RunInRelease};
-use crate::builds::commands::{BuildSource, EndBuild, RunSideRelease};
-use crate::builds::legacy_commands::{ReportBuild, StartBuild, StartSideBuild};
 use crate::command::Command;
 use crate::data::commands::AskBackup;
 use crate::entry::{Entry, KeyedCommand};
@@ -58,9 +55,8 @@ impl State {
     fn apply_stamped(&mut self, stamped: &KeyedCommand) -> Outcome {
         let KeyedCommand { key, command } = stamped;
         // The leader's runs of a job are identified by their planned time, but a client's retry has a new one.
-        let is_requested_run = matches!(command, Command::RunJob(_))
-            && key.birth().is_none()
-            && self.header.feature_level >= level::SCOPED_KEYS;
+        let is_requested_run =
+            matches!(command, Command::RunJob(_)) && key.birth().is_none() && !self.predates_scoped_keys();
         if !needs_deduplication(command) && !is_requested_run {
             return self.apply_command(command);
         }
@@ -83,7 +79,7 @@ impl State {
 
     /// The steps of an operation do not come this way: it has had their data to itself since its start.
     fn check_exclusive(&self, command: &Command) -> Result<(), Rejected> {
-        if !self.has_step_results() {
+        if self.predates_step_results() {
             return Ok(());
         }
         match command {
@@ -103,14 +99,11 @@ impl State {
             Some(app) => state.with_undo(app, |state| state.dispatch(command)),
             None => state.dispatch(command),
         };
-        let outcome = match may_grow(command).filter(|_| self.header.feature_level >= level::WALLS) {
-            Some(app) => self.within_quota_of(app, change),
-            None => change(self),
-        };
+        let outcome = self.with_former_quotas(command, change);
         if before.is_some_and(|before| before != self.dashboard_entry()) {
             self.change_edge(|_| ());
         }
-        if outcome.is_ok() && may_take_roles(command) && self.header.feature_level >= level::WALLS {
+        if outcome.is_ok() && may_take_roles(command) && !self.predates_walls() {
             self.stop_unauthorized_one_offs();
             // Links may be paused now.
             self.touch_plan();
@@ -176,9 +169,7 @@ impl State {
             Command::PruneVolumes(command) => self.delete_files(command),
             Command::ForgetLeftover(command) => self.forget_leftover(command),
             Command::ChangeLinks(command) => self.change_links(command),
-            Command::SetReplicated(command) => {
-                self.within_quota_of(&command.app, |state| state.set_replicated(command))
-            }
+            Command::SetReplicated(command) => self.set_replicated(command),
             Command::ForcePrimary(command) => self.force_primary(command),
             Command::SetVolumeReplica(command) => self.set_volume_replica(command),
             Command::ReportMembers(command) => self.report_members(command),
@@ -207,11 +198,7 @@ impl State {
             Command::NoteDrill(command) => self.note_drill(command),
             Command::StageEnv(command) => self.stage_env(command),
             Command::BuildSource(command) => self.build_source(command),
-            Command::StartBuild(command) => {
-                let StartBuild { app, source, language, processes, health } = command.clone();
-                let settings = Box::default();
-                self.build_source(&BuildSource { app, source, language, processes, health, settings, beside: None })
-            }
+            Command::StartBuild(command) => self.build_source(&command.clone().into()),
             Command::Rollback(Rollback { app, to }) => self.roll_back(app, *to, false),
             Command::Restart(command) => self.restart(command),
             Command::RunOneOff(command) => self.run_one_off(&command.app, None, &command.command),
@@ -221,10 +208,7 @@ impl State {
             Command::EndOneOff(command) => self.end_one_off(command),
             Command::RegisterHost(command) => self.register_host(command),
             Command::ReportServos(command) => self.report_servos(command),
-            Command::ReportBuild(command) => {
-                let ReportBuild { host, build, outcome } = command.clone();
-                self.end_build(&EndBuild { host, build, outcome, facts: BuildFacts::default() })
-            }
+            Command::ReportBuild(command) => self.end_build(&command.clone().into()),
             Command::RegisterBalancer(command) => self.register_balancer(command),
             Command::RegisterController(command) => self.register_controller(command),
             Command::RemoveController(command) => self.forget_controller(command),
@@ -284,11 +268,7 @@ impl State {
             Command::RemovePort(command) => self.remove_port(command),
             Command::SetSideRelease(command) => self.set_beside(command),
             Command::EndSideRelease(command) => self.end_beside(command),
-            Command::StartSideBuild(command) => {
-                let StartSideBuild { app, source, language, processes, health, share, count } = command.clone();
-                let (settings, beside) = (Box::default(), Some(RunSideRelease { share, count }));
-                self.build_source(&BuildSource { app, source, language, processes, health, settings, beside })
-            }
+            Command::StartSideBuild(command) => self.build_source(&command.clone().into()),
             Command::RaiseFeatureLevel(command) => self.raise_feature_level(command.to),
             #[cfg(feature = "next-level")]
             Command::NextLevelProbe(command) => self.probe_next_level(command),
@@ -312,13 +292,11 @@ impl State {
         if to != now + 1 || to > level::NEWEST {
             return Err(Rejected::conflict(format!("the feature level is {now} and cannot be raised to {to}")));
         }
-        if to == level::BACKUP_WRITERS {
-            self.header.backup_writer.since = self.header.time;
+        if to <= level::OLDEST {
+            self.migrate_to(to);
+            return Ok(Reply::Done);
         }
         self.put_feature_level(to);
-        if to == level::RULES {
-            self.add_ids_and_permits();
-        }
         if to == level::SAFE_DEFAULTS {
             // From now on the edge table has the redirects to HTTPS.
             self.change_edge(|_| ());
@@ -350,23 +328,6 @@ fn changes_settings_of(command: &Command) -> Option<&AppName> {
         Command::PromoteRelease(command) => &command.app,
         Command::Rollback(command) => &command.app,
         Command::AdvanceVolumeTask(command) => &command.app,
-        _ => return None,
-    })
-}
-
-/// The app that may run more after a command. Scaling and projects check their quotas themselves.
-fn may_grow(command: &Command) -> Option<&AppName> {
-    Some(match command {
-        Command::BuildSource(command) => &command.app,
-        Command::StoreSettings(command) => &command.app,
-        Command::StartBuild(command) => &command.app,
-        Command::StartSideBuild(command) => &command.app,
-        Command::SetSideRelease(command) => &command.app,
-        Command::PromoteRelease(command) => &command.app,
-        Command::Rollback(command) => &command.app,
-        Command::RollbackFiles(command) => &command.app,
-        Command::RunOneOff(command) => &command.app,
-        Command::RunInRelease(command) => &command.app,
         _ => return None,
     })
 }

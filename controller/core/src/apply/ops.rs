@@ -8,7 +8,6 @@ use pontoon_model::{
 
 use crate::apps::plan::rollout;
 use crate::builds::storage;
-use crate::level::{CAREFUL_DEPLOYS, FACTS, STABLE_END_TIME, UNDO};
 use crate::placement::{self, RunsOn, Want};
 use crate::planner::op::Op;
 use crate::state::State;
@@ -99,7 +98,7 @@ impl State {
             Op::EndWatch { deployment, version } => {
                 let Some((row, _)) = self.watched(*deployment, *version) else { return false };
                 let at = match row.phase {
-                    Phase::Watched { at, .. } if self.feature_level() >= STABLE_END_TIME => at,
+                    Phase::Watched { at, .. } if !self.predates_stable_end_time() => at,
                     _ => self.header.time,
                 };
                 self.put_deployment(Deployment { phase: Phase::Done { at }, ..row });
@@ -111,7 +110,7 @@ impl State {
                     if row.is_for_base_images() { String::new() } else { format!("; {before} is live again") };
                 self.tell_of_deployment(&row, Some(&format!("{reason}{outcome}")));
                 let settings_of_live = self.app_settings(&row.app);
-                let has_undo = self.header.feature_level >= UNDO;
+                let has_undo = !self.predates_undo();
                 let reason = if has_undo { self.undo_settings(&row, reason) } else { reason.clone() };
                 let (name, at) = (row.app.clone(), self.header.time);
                 let phase = Phase::Failed { at, reason, last_lines: last_lines.clone() };
@@ -136,9 +135,9 @@ impl State {
                 })
             }
             Op::ForgetRelease { app, number } => {
-                let kept = match self.header.feature_level >= FACTS {
-                    true => storage::is_needed(self, app, *number),
-                    false => rollout::needs_release(self, app, *number),
+                let kept = match self.predates_facts() {
+                    false => storage::is_needed(self, app, *number),
+                    true => rollout::needs_release(self, app, *number),
                 };
                 if !kept {
                     self.forget_release(app, *number);
@@ -194,7 +193,7 @@ impl State {
             let mut running = self.servos_of(&app).filter(|servo| servo.desired.is_run() && servo.one_off.is_none());
             running.any(|servo| (servo.deployment, &servo.process, &servo.host) == (*deployment, process, &host.name))
         };
-        if self.feature_level() >= crate::level::RULES && is_database && has_server() {
+        if !self.predates_rules() && is_database && has_server() {
             return None;
         }
         self.add_servo(&want, &host, release, None);
@@ -318,7 +317,7 @@ impl State {
     fn is_watched(&self, row: &Deployment, is_other_release: bool) -> bool {
         let Some(release) = self.release(&row.app, row.release) else { return false };
         let is_new = is_other_release && !matches!(release.reason, ReleaseReason::Rollback { .. });
-        self.header.feature_level >= CAREFUL_DEPLOYS
+        !self.predates_careful_deploys()
             && (is_new || matches!(row.base_images, BaseImages::Renewed { .. }))
             && !release.settings.watch().is_zero()
     }

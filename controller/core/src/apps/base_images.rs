@@ -10,7 +10,6 @@ use pontoon_model::{
 
 use super::commands::{RenewBaseImage, SetMaintenance};
 use super::lifecycle::nothing_live;
-use crate::level;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -34,7 +33,7 @@ impl State {
         is_window_open: bool,
         now: Timestamp,
     ) -> Option<&AppName> {
-        if !self.is_quiet() || self.feature_level() < level::MAINTENANCE || self.maintenance().schedule.is_none() {
+        if !self.is_quiet() || self.maintenance().schedule.is_none() {
             return None;
         }
         let outdated = replaced.iter().filter_map(|id| self.servo(*id)).filter(|servo| self.is_live(servo));

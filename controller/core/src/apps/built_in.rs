@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use pontoon_model::{Build, Release, ReleaseReason};
 
-use crate::level::BUILD_PLANS;
 use crate::outcome::Rejected;
 use crate::state::State;
 
@@ -23,7 +22,7 @@ pub fn is_built_in(release: &Release, name: &str) -> bool {
 pub(crate) fn check_promotion(state: &State, preview: &Release) -> Result<(), Rejected> {
     let mut own = preview.settings.preview.iter().flat_map(|plan| &plan.own_variables);
     match own.find(|name| is_built_in(preview, name)) {
-        Some(name) if state.feature_level() >= BUILD_PLANS => Err(Rejected::conflict(format!(
+        Some(name) if !state.predates_build_plans() => Err(Rejected::conflict(format!(
             "{} was built with the preview's own {name}, which all visitors would get; deploy its source without \
              --preview instead",
             preview.number

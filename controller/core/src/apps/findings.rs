@@ -3,7 +3,7 @@
 use pontoon_model::{AppId, Servo};
 
 use super::commands::DismissFinding;
-use crate::level::{ADOPTION, FINDINGS};
+use crate::level::ADOPTION;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -56,6 +56,6 @@ impl State {
             false => settings.preview.is_some() && !app.been_live.contains(&servo.release),
         };
         let has_users_files = settings.service.is_none() && !is_preview;
-        (has_users_files && self.feature_level() >= FINDINGS).then_some(app.id)
+        has_users_files.then_some(app.id)
     }
 }

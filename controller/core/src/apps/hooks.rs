@@ -18,7 +18,7 @@ impl State {
         let process = ProcessName::release();
         let command = |release: &Release| Some(release.processes.get(&process)?.command.clone());
         let servo = self.run_hook(&row, &process, command, host, size)?;
-        let restore_point = (self.feature_level() >= crate::level::TRASH).then_some(self.header.time);
+        let restore_point = (!self.predates_trash()).then_some(self.header.time);
         let is_recorded = self.feature_level() >= crate::level::WRITABLE_DATABASES;
         let writable = is_recorded.then(|| self.writable_services(&row.app, row.release));
         self.put_deployment(Deployment {

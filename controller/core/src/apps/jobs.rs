@@ -8,7 +8,6 @@ use pontoon_model::{
 };
 
 use super::commands::{RunJob, SetJob};
-use crate::level::FACTS;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 use crate::state::Work;
@@ -108,7 +107,7 @@ impl State {
 
     /// Records how a run ended, if the servo had one.
     pub(crate) fn note_end_of_run(&mut self, servo: &Servo) {
-        if servo.process == ProcessName::run() && self.header.feature_level >= FACTS {
+        if servo.process == ProcessName::run() && !self.predates_facts() {
             return self.keep_result(servo);
         }
         if servo.process != ProcessName::cron() || !self.jobs.contains_key(&servo.app) {

@@ -8,7 +8,6 @@ use pontoon_model::{
 };
 
 use super::commands::{ChangeEnv, CreateApp, DestroyApp, SetScale, StageEnv};
-use crate::level::UNDO;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -261,7 +260,7 @@ impl State {
         let Some(live) = app.live else {
             // A first deployment would go live without them.
             return match app.deployment.and_then(|id| self.deployment(id)).map(|row| row.release) {
-                Some(first) if self.feature_level() >= crate::level::RULES && !has_values(first) => {
+                Some(first) if !self.predates_rules() && !has_values(first) => {
                     self.release_again(name, first, ReleaseReason::Env { keys }, true)
                 }
                 _ => Ok(Reply::Done),
@@ -269,7 +268,7 @@ impl State {
         };
         match app.deployment.and_then(|id| self.deployment(id)) {
             _ if is_changed => {}
-            _ if self.header.feature_level < UNDO => return Ok(Reply::Done),
+            _ if self.predates_undo() => return Ok(Reply::Done),
             Some(next) if !has_values(next.release) => {}
             _ if has_values(live.release) => return Ok(Reply::Done),
             Some(next) => return Ok(Reply::Release { number: next.release, deployment: next.id }),

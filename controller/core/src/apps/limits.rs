@@ -6,8 +6,7 @@ use pontoon_model::{
     App, AppLimits, AppName, Count, MemoryBytes, ProcessName, ProjectName, Quota, Scale, SideRelease, SideReleaseOrigin,
 };
 
-use crate::level::WALLS;
-use crate::outcome::{Outcome, Rejected};
+use crate::outcome::Rejected;
 use crate::state::State;
 
 /// What apps want to run, without the servos that a deployment replaces.
@@ -74,7 +73,7 @@ impl State {
 
     /// A release command runs with the size of a process type that may have no servos, and then counts as nothing.
     pub(crate) fn check_size(&self, app: &AppName, memory: MemoryBytes) -> Result<(), Rejected> {
-        match self.memory_quota_of(app).filter(|most| memory > *most && self.feature_level() >= WALLS) {
+        match self.memory_quota_of(app).filter(|most| memory > *most && !self.predates_walls()) {
             None => Ok(()),
             Some(most) => Err(Rejected::conflict(format!(
                 "a servo of {app} would have {memory} of memory, and may have {most} by its quota; ask a cluster admin"
@@ -87,7 +86,7 @@ impl State {
         let (web, beside) = (app.scale_of(&ProcessName::web()), self.edge.beside_of(&app.name));
         let of_web = Usage::of(beside.iter().map(|beside| beside.wanted(web.count.total())).sum(), &web);
         let one_offs = self.servos_of(&app.name).filter(|servo| servo.one_off.is_some() && servo.desired.is_run());
-        if self.feature_level() < WALLS {
+        if self.predates_walls() {
             return [of_web, Usage::of(one_offs.count() as u32, &web)].into_iter().sum();
         }
         let one_offs = one_offs.map(|servo| Usage { apps: 0, servos: 1, memory_bytes: servo.size.memory.0 });
@@ -140,7 +139,7 @@ impl State {
         for process in unscaled {
             app.scale.entry(process).or_insert_with_key(Scale::default_of);
         }
-        if self.feature_level() >= WALLS {
+        if !self.predates_walls() {
             self.add_what_may_come(&mut app);
         }
         let copies = self.replication_of(&app.name).map_or(1, |row| row.layout.members() as u32);
@@ -182,29 +181,5 @@ impl State {
             return Ok(());
         }
         self.check_app_limits(name, self.reserved_by(before), later.reserved_by(after))
-    }
-
-    /// Keeps a change of an app only if the app and its project stay within their quotas. From level 7 on,
-    /// `rules::quotas` does that for every command.
-    pub(crate) fn within_quota_of(&mut self, name: &AppName, change: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
-        if self.feature_level() >= crate::level::RULES {
-            return change(self);
-        }
-        let project = self.app(name).and_then(|app| self.project(app.project.as_ref()?));
-        let project = project.filter(|project| project.quota != Quota::default()).map(|project| project.name.clone());
-        let has_limits = self.feature_level() >= WALLS && self.edge.access_of(name).0.limits.is_some();
-        if project.is_none() && !has_limits {
-            return change(self);
-        }
-        let mut trial = self.clone();
-        let reply = change(&mut trial)?;
-        if let Some(project) = project {
-            self.check_quota(&project, self.usage_of(&project), trial.usage_of(&project))?;
-        }
-        if has_limits {
-            self.check_growth_of(name, &trial)?;
-        }
-        self.adopt(trial);
-        Ok(reply)
     }
 }

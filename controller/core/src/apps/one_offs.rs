@@ -7,7 +7,6 @@ use pontoon_model::{App, AppName, Desired, Live, MemoryBytes, ProcessName, Relea
 
 use super::commands::{EndOneOff, RestartServo};
 use super::lifecycle::nothing_live;
-use crate::level;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::placement::{self, RunsOn, Want, lending};
 use crate::state::State;
@@ -83,8 +82,7 @@ impl State {
             .or_else(|no_fit| lending::lender(self, &want).ok_or(no_fit))
             .map_err(|no_fit| {
                 let remedy = ". Wait for other one-offs to end, or free some memory with `pontoon scale`";
-                let remedy =
-                    if no_fit.is_for_memory() && self.feature_level() >= level::IDLE_MEMORY { remedy } else { "" };
+                let remedy = if no_fit.is_for_memory() { remedy } else { "" };
                 Rejected::conflict(format!("the command cannot run now: {no_fit}{remedy}"))
             })?;
         Ok(self.add_servo(&want, &host, runs.release, Some(command.into())))
@@ -92,7 +90,7 @@ impl State {
 
     /// That of `web`. A service has none, and its one-offs grow with its server.
     fn one_off_size(&self, app: &App) -> Size {
-        let is_service = self.service(&app.name).is_some() && self.feature_level() >= level::SERVICE_ONE_OFFS;
+        let is_service = self.service(&app.name).is_some() && !self.predates_service_one_offs();
         let server = self.live_release(&app.name).and_then(|release| release.main_process()).filter(|_| is_service);
         let default = Size::default();
         match (app.scale.get(&ProcessName::web()), server) {

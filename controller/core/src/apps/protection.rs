@@ -3,7 +3,6 @@
 use pontoon_model::{App, AppName, ProjectName};
 
 use super::commands::ProtectApp;
-use crate::level::RULES;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -63,11 +62,8 @@ impl State {
             return Err(locked_project(project, &format!("{owner} and its data cannot be deleted")));
         }
         let Some(app) = self.locking_app(owner) else { return Ok(()) };
-        // Refusals are part of the state, so earlier levels keep their words.
-        let (state, verb) =
-            if self.feature_level() < RULES { ("protected from", "unprotect") } else { ("locked against", "unlock") };
         Err(Rejected::conflict(format!(
-            "{app} is {state} deletion; if this is intended, run `pontoon app {verb} {app}` first"
+            "{app} is locked against deletion; if this is intended, run `pontoon app unlock {app}` first"
         )))
     }
 

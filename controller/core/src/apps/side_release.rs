@@ -8,7 +8,7 @@ use pontoon_model::{
 
 use super::commands::{EndSideRelease, RejectSideRelease, SetSideRelease};
 use super::lifecycle::nothing_live;
-use crate::level::{BESIDE, SAFE_DEFAULTS};
+use crate::level::SAFE_DEFAULTS;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 use crate::state::host_names::{host_of_beside, new_key, release_at};
@@ -370,8 +370,7 @@ impl State {
 
     /// Refuses a new app whose name is that of another app's preview, or whose previews would have the names of other apps.
     pub(super) fn check_labels(&self, name: &AppName) -> Result<(), Rejected> {
-        // Members of an older version have no such check, and all must decide alike.
-        if self.header.feature_level < BESIDE {
+        if self.predates_side_releases() {
             return Ok(());
         }
         if let Some((app, release)) = release_at(self, name.as_str()).filter(|(app, _)| self.apps.contains_key(app)) {

@@ -6,15 +6,14 @@
 use std::collections::BTreeMap;
 
 use pontoon_model::{
-    App, AppName, AutoscaleRules, CollectMap, Count, Deployment, DeploymentId, Link, Previous, ProcessName,
-    ReleaseReason, Scale, Secret, Size, Undo, UndoRow,
+    App, AppName, AutoscaleRules, CollectMap, Count, Deployment, DeploymentId, Link, Previous, ProcessName, Scale,
+    Secret, Size, Undo, UndoRow,
 };
 
-use crate::level::{UNDO, UNDONE_ROLLBACKS};
 use crate::state::State;
 
-const ENV_RESTORED: &str = "the environment is as it was";
-const SIZE_RESTORED: &str = "the size is as it was";
+pub(crate) const ENV_RESTORED: &str = "the environment is as it was";
+pub(crate) const SIZE_RESTORED: &str = "the size is as it was";
 const COUNT_RESTORED: &str = "the number of servos is as it was";
 
 /// The settings of an app that can change together with a deployment.
@@ -74,9 +73,8 @@ impl State {
         result
     }
 
-    /// `None` below the feature level that has undo rows.
     pub(crate) fn app_settings(&self, name: &AppName) -> Option<AppSettings> {
-        let app = self.app(name).filter(|_| self.header.feature_level >= UNDO)?;
+        let app = self.app(name).filter(|_| !self.predates_undo())?;
         Some(AppSettings {
             env: app.env.clone(),
             links: self.links.get(name).map(|row| row.links.clone()).unwrap_or_default(),
@@ -95,7 +93,7 @@ impl State {
 
     /// If the automatic rollback that has just begun fails, the newer release stays live, and needs its settings.
     pub(crate) fn undo_with_rollback(&mut self, name: &AppName, settings_of_live: Option<AppSettings>) {
-        if self.header.feature_level >= UNDONE_ROLLBACKS
+        if !self.predates_undone_rollbacks()
             && let Some(rollback) = self.app(name).and_then(|app| app.deployment)
         {
             self.undo_with(rollback, name, settings_of_live);
@@ -151,9 +149,9 @@ impl State {
 
     /// Restores the settings that were changed for a deployment. Returns `reason` with what was restored.
     pub(crate) fn undo_settings(&mut self, failed: &Deployment, reason: &str) -> String {
-        let restored = match self.header.feature_level >= UNDO {
-            true => self.apply_undo(failed),
-            false => self.guess_undo(failed),
+        let restored = match self.predates_undo() {
+            false => self.apply_undo(failed),
+            true => self.guess_undo(failed),
         };
         restored.into_iter().fold(reason.to_owned(), |reason, what| format!("{reason}; {what} before"))
     }
@@ -191,45 +189,5 @@ impl State {
         self.note_managed_env(name, urls.iter());
         // Before the first release there is only `[scale]` to take back, which is not worth a mention.
         restored.into_iter().filter(|(changed, _)| *changed && app.live.is_some()).map(|(_, what)| what).collect()
-    }
-
-    /// Below [`UNDO`], and for entries that were written there: goes back to the variables and sizes of the live servos.
-    fn guess_undo(&mut self, failed: &Deployment) -> Vec<&'static str> {
-        let restored = [(self.undo_env(failed), ENV_RESTORED), (self.undo_size(failed), SIZE_RESTORED)];
-        restored.into_iter().filter(|(changed, _)| *changed).map(|(_, what)| what).collect()
-    }
-
-    /// Reverts a change of the environment whose deployment failed, so that the next deploy does not fail for the same reason.
-    fn undo_env(&mut self, failed: &Deployment) -> bool {
-        let Some(app) = self.apps.get(&failed.app).cloned() else { return false };
-        let Some(release) = self.release(&failed.app, failed.release) else { return false };
-        let made_for_env = matches!(release.reason, ReleaseReason::Env { .. } | ReleaseReason::Rollback { .. });
-        let live = app.live.and_then(|live| self.release(&app.name, live.release));
-        match live {
-            // Only if the environment is still that of the failed release: a later change stays.
-            Some(live) if made_for_env && app.env == release.env && app.env != live.env => {
-                let env = live.env.clone();
-                self.put_app(App { env, ..App::clone(&app) });
-                true
-            }
-            _ => false,
-        }
-    }
-
-    /// Reverts a change of the size whose deployment failed, so that later servos do not get it.
-    fn undo_size(&mut self, failed: &Deployment) -> bool {
-        let Some(app) = self.apps.get(&failed.app).cloned() else { return false };
-        let Some(live) = app.live.filter(|live| live.release == failed.release) else { return false };
-        let mut undone = App::clone(&app);
-        for servo in self.servos_of(&app.name).filter(|servo| servo.deployment == live.deployment) {
-            if let Some(scale) = undone.scale.get_mut(&servo.process).filter(|_| servo.one_off.is_none()) {
-                scale.size = servo.size;
-            }
-        }
-        let changed = undone != *app;
-        if changed {
-            self.put_app(undone);
-        }
-        changed
     }
 }

@@ -34,7 +34,7 @@ pub struct RunSideRelease {
     pub count: Option<u32>,
 }
 
-/// Records how a build ended. Replaces [`ReportBuild`](super::legacy_commands::ReportBuild).
+/// Records how a build ended.
 #[wire(kind = 194, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndBuild {

@@ -14,7 +14,7 @@ use crate::apps::data_folders;
 use crate::apps::lifecycle::nothing_live;
 use crate::apps::side_release::has_own_variables;
 use crate::apps::undo::{difference, patch};
-use crate::level::{CAREFUL_DEPLOYS, DATA_FOLDERS, RELEASE_OVERRIDES, RULES, SAFE_DEFAULTS, UNDO, WAKING_RELEASES};
+use crate::level::SAFE_DEFAULTS;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::planner::op::Op;
 use crate::scaling::autoscale::check_rules;
@@ -94,7 +94,7 @@ impl State {
         }
         let volumes = &settings.volumes;
         volumes.iter().try_for_each(|(name, volume)| volume.check(name)).map_err(Rejected::invalid)?;
-        if self.header.feature_level >= DATA_FOLDERS {
+        if !self.predates_data_folders() {
             self.check_not_renamed(&app.name, settings)?;
         }
         if settings.replica.is_some() && crate::data::volume_replica::wanted(self, &app.name).is_none() {
@@ -295,7 +295,7 @@ impl State {
         let app = self.app_or_reject(name)?;
         let live = self.live_release(name).cloned().ok_or_else(|| nothing_live(name))?;
         let env = self.with_present_variables(&app, &live);
-        if self.header.feature_level < RULES || app.deployment.is_none() || env == live.env {
+        if self.predates_rules() || app.deployment.is_none() || env == live.env {
             return Ok(Reply::Deployment(self.begin_deployment(name, live.number, Phase::Starting)));
         }
         let reason = ReleaseReason::Env { keys: difference(&env, &live.env).into_keys().collect() };
@@ -326,11 +326,11 @@ impl State {
         }
         let mut release = Release { created_at: self.header.time, env, reason, ..Release::clone(&of) };
         release.settings.preview = None;
-        if self.header.feature_level >= RELEASE_OVERRIDES && release.overrides().is_none() {
+        if !self.predates_release_overrides() && release.overrides().is_none() {
             // `of` may hold them in a variable that the app no longer has.
             release.settings.overrides = of.overrides().cloned();
         }
-        if self.header.feature_level >= RULES && matches!(release.reason, ReleaseReason::Rollback { .. }) {
+        if !self.predates_rules() && matches!(release.reason, ReleaseReason::Rollback { .. }) {
             self.check_rollback_shares(&app, &of)?;
             self.fit_to_present(&app, &mut release)?;
         }
@@ -341,7 +341,7 @@ impl State {
     fn staged_env(&self, app: &App) -> Previous<String, Secret> {
         let newest = app.deployment.and_then(|id| self.deployment(id)).map(|row| row.release);
         match newest.or(app.live.map(|live| live.release)).and_then(|number| self.release(&app.name, number)) {
-            Some(release) if self.header.feature_level >= UNDO => difference(&app.env, &release.env),
+            Some(release) if !self.predates_undo() => difference(&app.env, &release.env),
             _ => Previous::new(),
         }
     }
@@ -354,7 +354,7 @@ impl State {
         release.settings.preview = None;
         if has_own_variables(&old) {
             release.env = app.env.clone();
-        } else if self.header.feature_level < UNDO {
+        } else if self.predates_undo() {
             // Nothing has restored the app's variables.
             app.env = old.env.clone();
         }
@@ -377,7 +377,7 @@ impl State {
         let process = ProcessName::release();
         let has_command = self.release(name, release).is_some_and(|row| row.processes.contains_key(&process));
         let is_process = self.app(name).is_some_and(|app| app.scale_of(&process).count.total() > 0);
-        if self.header.feature_level >= CAREFUL_DEPLOYS && has_command && !is_process {
+        if !self.predates_careful_deploys() && has_command && !is_process {
             Phase::Releasing { servo: None }
         } else {
             Phase::Starting
@@ -399,7 +399,7 @@ impl State {
     pub(crate) fn deploy_release(&mut self, name: &AppName, number: ReleaseNumber) -> DeploymentId {
         let has_web = self.release(name, number).is_some_and(|row| row.processes.contains_key(&ProcessName::web()));
         let is_asleep = self.app(name).is_some_and(|app| self.is_asleep(app));
-        if self.header.feature_level >= WAKING_RELEASES && has_web && is_asleep {
+        if !self.predates_waking_releases() && has_web && is_asleep {
             let why = format!("{number} must show that it starts");
             // An app that sleeps has rules, and a refusal is recorded as a decision.
             let _ = self.scale_by_rules(&ScaleByRules { app: name.clone(), process: ProcessName::web(), to: 1, why });
@@ -421,7 +421,7 @@ impl State {
             self.supersede(&app, id);
         }
         self.carry_adopted(name, release);
-        let replaces_unhealthy = self.header.feature_level >= crate::level::FINDINGS
+        let replaces_unhealthy = !self.predates_findings()
             && self.servos_of(name).any(|servo| self.is_live(servo) && self.fails_its_check(servo));
         self.put_deployment(Deployment {
             id,
@@ -457,7 +457,7 @@ impl State {
                 Phase::superseded(at, by)
             }
         };
-        let superseded_by = (before.phase.switched().is_none() && self.has_step_results()).then_some(by);
+        let superseded_by = (before.phase.switched().is_none() && !self.predates_step_results()).then_some(by);
         self.put_deployment(Deployment { phase, superseded_by, ..Deployment::clone(&before) });
         // If it was promoting a side release, that ends too.
         self.end_side_releases(&app.name, "a newer deployment took its place", |beside| {

@@ -116,7 +116,7 @@ impl State {
                 let servos: u32 = release.processes.keys().map(|process| app.scale_of(process).count.total()).sum();
                 data_folders::follow_image(&mut release.settings, service, image, servos <= 1);
                 // Several servos get no volumes for the folders of their image.
-                if servos > 1 && release.settings.container.uses_image_volumes && self.has_step_results() {
+                if servos > 1 && release.settings.container.uses_image_volumes && !self.predates_step_results() {
                     release.settings.data_folders = Some([].into());
                     data_folders::add_declared(&mut release.settings, image.map_or(&[], |image| &image.volumes));
                 }
@@ -141,7 +141,7 @@ impl State {
         if is_overtaken || self.step_of(app).is_some_and(|(_, step)| !step.state.is_over()) {
             return Err(Rejected::conflict(format!("somebody has deployed or restarted {app} meanwhile; try again")));
         }
-        if self.has_step_results() {
+        if !self.predates_step_results() {
             return Ok(Reply::Deployment(self.deploy_release(app, number)));
         }
         Ok(Reply::Deployment(self.begin_deployment(app, number, self.first_phase(app, number))))

@@ -3,7 +3,6 @@
 pub(crate) mod commands;
 mod deploys;
 mod image_updates;
-pub(crate) mod legacy_commands;
 pub(crate) mod plan;
 mod present;
 mod promote;

@@ -12,7 +12,6 @@ use pontoon_model::{
 
 use crate::apps::built_in;
 use crate::apps::side_release::has_own_variables;
-use crate::level::RULES;
 use crate::outcome::Rejected;
 use crate::state::State;
 
@@ -214,7 +213,7 @@ impl State {
     /// The variables of an older release, with today's credentials, attachments and shared variables.
     pub(crate) fn with_present_variables(&self, app: &App, older: &Release) -> BTreeMap<String, Secret> {
         let (mut env, mut present) = (older.env.clone(), BTreeSet::new());
-        if self.feature_level() >= RULES {
+        if !self.predates_rules() {
             // A later release has the same sealed value if it is a copy, as for a new image.
             let has_former_value = |name: &String, last: ReleaseNumber| {
                 let former = self.releases(&app.name).filter(|release| release.number <= last);
@@ -234,7 +233,7 @@ impl State {
 
     /// Adds to [`App::managed_env`], and forgets the variables that neither the app nor a release has any more.
     pub(crate) fn note_managed_env<'a>(&mut self, name: &AppName, variables: impl Iterator<Item = &'a String>) {
-        if self.feature_level() < RULES {
+        if self.predates_rules() {
             return;
         }
         let Some(app) = self.app(name).cloned() else { return };

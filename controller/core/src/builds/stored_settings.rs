@@ -9,7 +9,6 @@ use pontoon_model::{
 
 use super::commands::StoreSettings;
 use crate::apps::{built_in, data_folders};
-use crate::level::{self, STORED_SETTINGS};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -21,9 +20,6 @@ impl State {
     }
 
     pub fn check_takes_settings(&self, App { name, .. }: &App) -> Result<(), Rejected> {
-        if self.feature_level() < STORED_SETTINGS {
-            return Err(Rejected::conflict(level::refusal("a stored setting", STORED_SETTINGS)));
-        }
         if self.service(name).is_some() {
             return Err(Rejected::invalid(format!(
                 "{name} is a database or another service, and those have no stored settings; see `pontoon db --help`"

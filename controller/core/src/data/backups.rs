@@ -26,7 +26,7 @@ impl State {
         let known = self.backups.as_ref().filter(|row| row.target.url == target.url);
         let last = known.and_then(|row| row.progress.last.clone());
         let progress = BackupProgress { since: self.header.time, asked: None, last, trouble: None };
-        let is_hourly = known.map_or(self.feature_level() >= level::RESCUE, |row| row.is_hourly);
+        let is_hourly = known.map_or(!self.predates_rescue(), |row| row.is_hourly);
         let kit_saved_at = known.filter(|row| row.target.has_kit_of(target)).and_then(|row| row.kit_saved_at);
         let is_fenced = known.is_some_and(|row| row.is_fenced);
         let kept = known.map(|row| row.kept.clone()).unwrap_or_default();

@@ -60,7 +60,7 @@ impl State {
         match self.deploy_env(name, env.keys().cloned().chain(dropped).collect(), has_new_values)? {
             Reply::Done if has_new_names && app.live.is_some() => self.replace_servos(name),
             // A migration cannot run without its database.
-            reply if has_new_values && env.is_empty() && self.feature_level() >= crate::level::RULES => {
+            reply if has_new_values && env.is_empty() && !self.predates_rules() => {
                 self.skip_release_command(&reply);
                 Ok(reply)
             }

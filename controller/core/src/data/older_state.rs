@@ -3,10 +3,9 @@
 //! The serial of a place rises only after it was compared with the one there, so an older state never catches up with
 //! it. Only a new epoch ends that, in which the cluster writes to other folders.
 
-use pontoon_model::{HostName, Place, PlaceSerial};
+use pontoon_model::{Place, PlaceSerial};
 
 use super::commands::{NoteNewerPlace, RaiseSerial};
-use crate::level;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -20,12 +19,6 @@ pub fn refusal(place: &Place) -> Rejected {
 }
 
 impl State {
-    /// Whether the agent of a host keeps serials.
-    pub fn has_serials(&self, host: &HostName) -> bool {
-        let agent_level = self.host(host).map_or(0, |host| host.facts.level);
-        self.feature_level().min(agent_level) >= level::SERIALS
-    }
-
     pub fn serial_of(&self, place: &Place) -> PlaceSerial {
         self.header.serials.of(place)
     }

@@ -35,7 +35,7 @@ pub fn parts(state: &State, written: &WrittenPaths, now: Timestamp) -> Vec<Rescu
     let assumed;
     let stored = match row.stored.as_ref() {
         // Until the first check, snapshots from an earlier time with this target may be gone.
-        _ if row.progress.last.is_none() || awaits_check(state, row) => None,
+        _ if row.progress.last.is_none() || row.check.files_at.is_none() => None,
         None if state.feature_level() < level::STORED_STATE => {
             assumed = assumed_state(state, now);
             Some(&assumed)
@@ -44,7 +44,7 @@ pub fn parts(state: &State, written: &WrittenPaths, now: Timestamp) -> Vec<Rescu
     };
     let target = Target { state, row, stored, now };
     let mut parts = vec![target.cluster_state()];
-    parts.extend((state.feature_level() >= level::RESCUE).then(|| kit(row)));
+    parts.push(kit(row));
     parts.extend(state.volumes().filter(|row| !row.volumes.is_empty()).map(|row| target.data(row)));
     parts.extend(state.apps().filter_map(|app| outside_volumes(state, app, written)));
     parts.extend(live_releases(state).map(|release| target.build(release)));
@@ -93,10 +93,6 @@ fn used_volumes(state: &State) -> impl Iterator<Item = &VolumesRow> {
 
 fn live_releases(state: &State) -> impl Iterator<Item = &Release> {
     state.apps().filter_map(|app| state.live_release(&app.name)).map(|release| &**release)
-}
-
-fn awaits_check(state: &State, row: &BackupsRow) -> bool {
-    row.check.files_at.is_none() && state.feature_level() >= level::BACKUP_WRITERS
 }
 
 /// Earlier feature levels cannot record what was stored, only that storing fails.

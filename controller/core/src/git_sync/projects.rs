@@ -7,7 +7,6 @@ use pontoon_model::accounts::{Email, Role};
 use pontoon_model::git::{PreviewOf, PreviewRules, preview_names};
 use pontoon_model::{App, AppName, Group, ProcessName, Project, ProjectName, Quota, Secret};
 
-use crate::level;
 use crate::outcome::Rejected;
 use crate::projects::commands::DestroyProject;
 use crate::state::State;
@@ -20,9 +19,7 @@ impl State {
         Err(Rejected::invalid(match preview_of {
             Some(of) => format!("{name} is a preview; use --app {}", of.app),
             None if template.is_some() => format!("{name} comes from a template, which has no git settings"),
-            None if self.feature_level() < level::CONNECTED_PROJECTS => {
-                level::refusal(&format!("connecting the compose file of {name}"), level::CONNECTED_PROJECTS)
-            }
+            None if self.predates_connected_projects() => format!("{name} cannot be connected before the upgrade"),
             None => return Ok(()),
         }))
     }

@@ -7,7 +7,6 @@ use pontoon_model::{
 };
 
 use super::commands::{Announce, NoteDelivery, PutWebhook, RemoveWebhook};
-use crate::level;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -48,9 +47,10 @@ impl State {
 
     /// Removes the webhooks that are only for `app`, so that they get no notices of a later app with its name.
     pub(crate) fn remove_webhooks_of(&mut self, app: &AppName) {
-        let Some(row) = self.webhooks.as_mut().filter(|_| self.header.feature_level >= level::FIRST_IDS) else {
+        if self.predates_first_ids() {
             return;
-        };
+        }
+        let Some(row) = self.webhooks.as_mut() else { return };
         Arc::make_mut(row).hooks.retain(|_, hook| hook.app.as_ref() != Some(app));
         self.webhooks.take_if(|row| row.hooks.is_empty());
         self.drop_delivered();

@@ -5,7 +5,6 @@ use pontoon_model::{AppName, OperationId, VolumeAction};
 
 use super::commands::{Advance, AdvanceOperation, CancelOperation, NoteDrill, StartOperation, StepCommand};
 use super::{data_rollback, exclusion, import, steps};
-use crate::level;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -15,7 +14,7 @@ impl State {
         let mut operation = self.new_operation(plan.clone());
         let id = operation.id;
         if let (Kind::RollBackWithData, Some(app)) = (plan.kind, &plan.app)
-            && self.has_step_results()
+            && !self.predates_step_results()
         {
             operation.based_on = Some(data_rollback::settled_release(self, app)?);
         }
@@ -63,10 +62,7 @@ impl State {
     /// Makes an operation of a volume task that a plain command has just started.
     pub(crate) fn record_volume_task(&mut self, app: &AppName) {
         let Some(task) = self.volume_task(app) else { return };
-        if self.header.feature_level < level::OPERATIONS
-            || task.id != self.header.index
-            || self.has_operation(app, task.id)
-        {
+        if self.predates_operations() || task.id != self.header.index || self.has_operation(app, task.id) {
             return;
         }
         let mut operation = self.new_operation(steps::volume_task(self, app, task.action.clone(), Author::Cluster));
@@ -130,7 +126,7 @@ impl State {
                 self.put_operation(operation);
             }
             Advance::Complete => {
-                if self.has_step_results() {
+                if !self.predates_step_results() {
                     operation.begun[command.step].result = self.result_of(&operation);
                 }
                 if let Some(Step::Import { service, .. }) = operation.current() {
@@ -147,7 +143,7 @@ impl State {
             Advance::Revert(commands) => {
                 operation.begun[command.step].reverted = Some(self.begin_step(&operation.plan.author, commands)?.index);
                 if let Some(Step::DeployImage { app }) = operation.current()
-                    && self.has_step_results()
+                    && !self.predates_step_results()
                 {
                     // Otherwise the previous image would accept writes while the snapshot is unpacked.
                     self.halt(&self.data_owner(app).clone());

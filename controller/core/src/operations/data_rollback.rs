@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use pontoon_model::operations::{Author, Kind, Operation, Plan, Step, StepResult};
 use pontoon_model::{AppName, DeploymentId, Downgrade, RecoveryTarget, ReleaseNumber, Timestamp, VolumeAction};
 
-use super::released;
 use super::restore_points::{History, RestorePoint, written_by};
 use crate::apps::commands::RollbackFiles;
 use crate::apps::lifecycle::nothing_live;
 use crate::data::wal_archive;
+use crate::migration;
 use crate::outcome::Rejected;
 use crate::state::State;
 
@@ -131,7 +131,7 @@ pub(super) fn check_not_overtaken(state: &State, operation: &Operation) -> Resul
     let is_own = operation.begun.iter().any(|begun| begun.deployments.contains(&newest.id));
     let is_newer = match operation.based_on {
         Some(release) => newest.release != release,
-        None => released::is_newer(newest, operation),
+        None => migration::operations::is_newer(newest, operation),
     };
     if is_own || !is_newer {
         return Ok(());

@@ -10,7 +10,6 @@ mod exclusion;
 pub mod image_update;
 pub mod import;
 mod next;
-mod released;
 pub mod rescue;
 pub mod restore_points;
 mod returning;
@@ -26,7 +25,6 @@ use crate::planner::PlanInput;
 use crate::state::State;
 
 pub use next::{Next, next};
-pub use released::storable;
 pub use troubles::Troubles;
 
 /// Something that the leader should be doing now. It stops doing what [`jobs`] no longer lists.
@@ -40,7 +38,7 @@ pub enum Job {
     Pipe(OperationId),
     /// See [`Next::Drill`].
     Drill(OperationId),
-    /// Works on the app's volume task with this id. Below feature level 6 such a task has no operation.
+    /// Works on the app's volume task with this id. One from before an upgrade may have no operation.
     CopyVolumes(AppName, u64),
 }
 

@@ -10,7 +10,7 @@ use pontoon_model::{
 };
 
 use super::commands::{Advance, StepCommand};
-use super::{data_rollback, image_update, import, rescue, returning, storable};
+use super::{data_rollback, image_update, import, rescue, returning};
 use crate::apps::commands::{ChangeEnv, RunOneOff};
 use crate::apps::commands::{Rollback, RollbackFiles};
 use crate::data::commands::{SetReplicated, StartVolumeTask};
@@ -61,13 +61,6 @@ fn fail_with_output(cause: Cause, reason: String, last_lines: &[String]) -> Next
 }
 
 pub fn next(state: &State, operation: &Operation, input: &PlanInput) -> Next {
-    match due(state, operation, input) {
-        Next::Advance(Advance::Stop(stop)) => Next::Advance(Advance::Stop(storable(state, stop))),
-        next => next,
-    }
-}
-
-fn due(state: &State, operation: &Operation, input: &PlanInput) -> Next {
     let Some(step) = operation.current() else { return wait("it has ended") };
     if let Some(why) = &operation.interrupted {
         return fail(Cause::Gone, why);

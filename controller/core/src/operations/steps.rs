@@ -245,7 +245,7 @@ pub fn clone_project(state: &State, of: &ProjectName, to: &ProjectName, clones: 
         let links: BTreeMap<_, _> = state.links_of(old).filter_map(to_clone).collect();
         if !links.is_empty() {
             // Somebody may deploy the clone before its databases are ready.
-            steps.push(Step::Link { app: new.clone(), links, replace: true, stage: !state.has_step_results() });
+            steps.push(Step::Link { app: new.clone(), links, replace: true, stage: false });
         }
     }
     // The apps first, since a database cannot be destroyed while it is attached.

@@ -44,9 +44,8 @@ pub(crate) fn is_granted(state: &State, release: &Release, host: &HostName) -> b
     access.is_empty() || Grant::lacking(grant(), access).is_empty()
 }
 
-/// Agents of earlier versions report no instance.
 pub(crate) fn runs_groups(host: &Host) -> bool {
-    host.has_level_5() && host.runtime != RuntimeKind::Process
+    !host.predates_groups() && host.runtime != RuntimeKind::Process
 }
 
 /// Whether the next servo must be on the host of its group.
@@ -169,7 +168,7 @@ pub(crate) fn spec(state: &State, servo: &Servo) -> Option<GroupSpec> {
 /// A project's group gets the first of these that is free.
 pub fn names_for(state: &State, project: &ProjectName) -> impl Iterator<Item = AppName> + use<> {
     // Each removed project of this name may have left snapshots under one.
-    let last = if state.feature_level() >= crate::level::WALLS { 1_000 } else { 1 };
+    let last = if state.predates_walls() { 1 } else { 1_000 };
     let (first, data) = (project.to_string(), format!("{project}-data"));
     let names = [first, data.clone()].into_iter().chain((2..=last).map(move |number| format!("{data}-{number}")));
     names.filter_map(|name| name.parse().ok())

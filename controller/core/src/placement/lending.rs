@@ -8,13 +8,12 @@ use std::sync::Arc;
 use pontoon_model::{Host, MemoryBytes};
 
 use super::{Refusal, Want, free, refusal};
-use crate::level;
 use crate::state::State;
 
 /// A host lends to one at a time, and at most half of its memory.
 pub(crate) fn can_lend(state: &State, host: &Host, memory: MemoryBytes) -> bool {
     let is_lending = state.reserved_memory(&host.name) > host.capacity.memory;
-    state.feature_level() >= level::IDLE_MEMORY && !is_lending && memory + memory <= host.capacity.memory
+    !state.predates_idle_memory() && !is_lending && memory + memory <= host.capacity.memory
 }
 
 pub(crate) fn fits_or_lends(state: &State, host: &Host, one_off: &Want<'_>) -> bool {

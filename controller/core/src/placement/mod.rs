@@ -364,7 +364,7 @@ pub fn refusal(state: &State, host: &Host, want: &Want<'_>) -> Option<Refusal> {
         return Some(Refusal::Unlabelled);
     }
     // An agent of an earlier version would run it without a lease.
-    let is_unfenced = want.runs_on.needs_lease() && !host.has_level_5();
+    let is_unfenced = want.runs_on.needs_lease() && host.predates_groups();
     if want.runs_on.has_volumes() && (is_unfenced || !has_place_for_volumes(state, host, owner())) {
         return Some(Refusal::Volumeless);
     }
@@ -476,7 +476,7 @@ impl Ranking {
 /// The memory that apps need again when their volumes have been replaced. They can run on no other host.
 fn held_for_halted(state: &State) -> BTreeMap<&HostName, MemoryBytes> {
     let mut held = BTreeMap::new();
-    if state.feature_level() < crate::level::IDLE_MEMORY {
+    if state.predates_idle_memory() {
         return held;
     }
     let halted = state.copies().filter(|row| row.copies.task.as_ref().is_some_and(|task| task.halted));
@@ -514,7 +514,8 @@ pub(crate) fn choose_builder(
 ) -> Result<Arc<Host>, NoFit> {
     // An agent of an earlier version does not report what an image declares, and would skip the app's own steps.
     let is_unfit = |host: &Host| {
-        (state.project_of(want.app).is_some() && !groups::runs_groups(host)) || (has_own_steps && !host.has_level_5())
+        (state.project_of(want.app).is_some() && !groups::runs_groups(host))
+            || (has_own_steps && host.predates_groups())
     };
     let fitting = fitting(state, want, |host| match is_unfit(host) {
         true => Some(Refusal::Unprivileged),

@@ -92,7 +92,7 @@ impl State {
             let others = self.apps().filter(|row| row.project != stored);
             moved.extend(others.filter(|row| row.name == *name || follows(row)).cloned());
         }
-        if !moved.is_empty() && self.feature_level() >= crate::level::WALLS {
+        if !moved.is_empty() && !self.predates_walls() {
             self.prepare_move(&app, &moved, project, *keep)?;
         }
         for row in Vec::from_iter(moved.iter().filter_map(|row| self.app(&row.name)).cloned()) {

@@ -73,9 +73,8 @@ impl State {
         if !is_group || self.project_or_reject(project)?.group.is_some() {
             return Ok(());
         }
-        let is_in_trash = |name: &AppName| {
-            self.feature_level() >= crate::level::RULES && self.trash.values().any(|item| item.rows.app(name).is_some())
-        };
+        let is_in_trash =
+            |name: &AppName| !self.predates_rules() && self.trash.values().any(|item| item.rows.app(name).is_some());
         let is_of_app = |name: &AppName| self.app(name).is_some() || is_in_trash(name);
         let is_free = |name: &AppName| {
             (!is_of_app(name) || members.clone().any(|app| app == name))
@@ -124,7 +123,7 @@ impl State {
         }
         let deployed = project.services.get(service).and_then(|known| known.deployed.clone());
         let needs = match &plan.action {
-            ServiceAction::Deploy(both) | ServiceAction::Reconfigure(both) if self.has_step_results() => {
+            ServiceAction::Deploy(both) | ServiceAction::Reconfigure(both) if !self.predates_step_results() => {
                 both.1.needs.keys().cloned().collect()
             }
             _ => project.services.get(service).map(|known| known.needs.clone()).unwrap_or_default(),

@@ -2,17 +2,13 @@
 
 use pontoon_model::{App, AppName, Project, ProjectId, ProjectName};
 
-use crate::level::{RULES, WALLS};
 use crate::outcome::Rejected;
 use crate::state::State;
 
 impl State {
     /// Whether an app or a group that no longer exists has left data under this name.
     pub(crate) fn is_left_data(&self, name: &AppName) -> bool {
-        self.feature_level() >= WALLS
-            && self.app(name).is_none()
-            && self.group_named(name).is_none()
-            && self.has_data(name)
+        !self.predates_walls() && self.app(name).is_none() && self.group_named(name).is_none() && self.has_data(name)
     }
 
     /// A new app or group gets the data that is kept under its name, so that must be its project's.
@@ -62,7 +58,7 @@ impl State {
 
     /// For a project that was just removed. Its data stays with the row that keeps its variables, if there is one.
     pub(super) fn release_data(&mut self, removed: &Project) {
-        let id = (self.feature_level() >= RULES).then_some(removed.id);
+        let id = (!self.predates_rules()).then_some(removed.id);
         for name in removed.group.iter().map(|group| &group.name).chain(&removed.former_apps) {
             if !self.is_left_data(name) {
                 continue;

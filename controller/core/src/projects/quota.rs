@@ -1,7 +1,6 @@
 //! The quota of a project. `apps::limits` counts what it runs.
 
 use super::commands::{NoteDiskUse, SetQuota};
-use crate::level::WALLS;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -9,7 +8,7 @@ impl State {
     pub(crate) fn set_quota(&mut self, SetQuota { project: name, quota }: &SetQuota) -> Result<(), Rejected> {
         self.check_project_exists(name)?;
         self.ensure_project(name)?;
-        if quota.memory.is_some() && self.feature_level() >= WALLS {
+        if quota.memory.is_some() && !self.predates_walls() {
             // Only new containers get the limit.
             let is_unlimited = |app: &&pontoon_model::AppName| {
                 let live = self.live_release(app).filter(|_| self.memory_quota_of(app).is_none());

@@ -9,7 +9,6 @@ use pontoon_model::{
 use super::commands::{ChangeProject, DestroyProject, SetTemplateSource};
 use crate::apps::commands::DestroyApp;
 use crate::apps::lifecycle::{MAX_ENV_TOTAL, MAX_ENV_VALUE};
-use crate::level::WALLS;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::placement::groups;
 use crate::state::State;
@@ -41,9 +40,9 @@ impl State {
         if self.project(name).is_some() {
             return Ok(());
         }
-        let network = (self.header.feature_level >= WALLS).then(BTreeSet::new);
+        let network = (!self.predates_walls()).then(BTreeSet::new);
         let id = pontoon_model::ProjectId(self.next_owner_id());
-        let has_name_since = if self.feature_level() >= crate::level::RULES { self.index() } else { 0 };
+        let has_name_since = if self.predates_rules() { 0 } else { self.index() };
         let new = Project { id, has_name_since, network, ..Project::new(name.clone(), self.header.time) };
         self.projects.insert(name.clone(), new.into());
         Ok(())

@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 
 use pontoon_model::{App, AppName, Permits};
 
-use crate::level;
 use crate::outcome::Rejected;
 use crate::state::State;
 use crate::state::difference::rows;
@@ -96,9 +95,8 @@ pub fn conflicts(state: &State) -> BTreeSet<Conflict> {
 }
 
 impl State {
-    /// Does nothing below the level that has permits.
     pub(crate) fn change_permits(&mut self, name: &AppName, change: impl FnOnce(&mut Permits)) {
-        if self.feature_level() < level::RULES {
+        if self.predates_rules() {
             return;
         }
         let Some(app) = self.app(name).cloned() else { return };

@@ -5,14 +5,9 @@ use std::collections::BTreeSet;
 use pontoon_model::Quota;
 
 use super::Change;
-use crate::level::RULES;
 use crate::outcome::Rejected;
 
 pub(super) fn check(Change { before, after, apps }: &Change<'_>) -> Result<(), Rejected> {
-    // At earlier levels the commands check their quotas themselves.
-    if after.feature_level() < RULES {
-        return Ok(());
-    }
     for name in BTreeSet::from_iter(apps.iter().filter_map(|app| after.app(app)?.project.as_ref())) {
         // A project that is cloned, or returns from the trash, may have been over a lowered quota already.
         if before.project(name).is_some_and(|project| project.quota != Quota::default()) {

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use pontoon_model::{AppName, Phase, Project, ReleaseSettings, SideRelease, StepState};
 
 use super::{Change, Conflict};
-use crate::level::RULES;
 use crate::outcome::Rejected;
 use crate::state::State;
 
@@ -72,10 +71,7 @@ fn rivals<'a>(state: &'a State, app: &AppName) -> Vec<(&'a String, &'a AppName)>
     let has_permit = |one: &AppName, volume: &String, other: &AppName| {
         state.app(one).is_some_and(|row| row.permits.volumes.contains(&(volume.clone(), other.clone())))
     };
-    let may_share = |volume: &String, other: &AppName| match state.feature_level() >= RULES {
-        true => has_permit(app, volume, other) || has_permit(other, volume, app),
-        false => were_deployed_together(project, [(state, app), (state, other)]),
-    };
+    let may_share = |volume: &String, other: &AppName| has_permit(app, volume, other) || has_permit(other, volume, app);
     let mut shared = shared_volumes(state, app, project.members());
     shared.retain(|(volume, other)| !may_share(volume, other));
     shared

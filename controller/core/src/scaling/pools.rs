@@ -3,7 +3,6 @@
 use pontoon_model::{Host, HostFacts, HostName, MachineStage, PoolChange, PoolEvent, PoolMachine, PoolRow, Trouble};
 
 use super::commands::{ChangePool, PutPool, RemovePool};
-use crate::level;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -18,8 +17,8 @@ impl State {
             )));
         }
         settings.template.check().map_err(Rejected::invalid)?;
-        if settings.template.has_later_options() && self.feature_level() < level::POOL_OPTIONS {
-            return Err(Rejected::invalid(crate::level::refusal("this option", crate::level::POOL_OPTIONS)));
+        if settings.template.has_later_options() && self.predates_pool_options() {
+            return Err(Rejected::invalid("this option cannot be set before the upgrade"));
         }
         let known = self.pools.get(name).map(|row| PoolRow::clone(row));
         if known.is_none() && self.pools.len() >= PoolRow::MOST_POOLS {

@@ -207,7 +207,7 @@ mod tests {
     /// Otherwise each command indexes up to 4,096 answers again, which takes most of a busy controller's time.
     #[test]
     fn a_command_that_is_tried_on_a_copy_keeps_the_index_of_the_answers() {
-        let mut state = State::default().at_level(crate::level::RULES);
+        let mut state = State::default().at_level(crate::level::NEWEST);
         let create = |n: u64| {
             let command = crate::command::CreateApp { name: format!("app-{n}").parse().unwrap() }.into();
             crate::KeyedCommand { key: IdempotencyKey::born(0, n), command }

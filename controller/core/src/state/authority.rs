@@ -4,7 +4,6 @@ use pontoon_model::accounts::{Email, Role};
 use pontoon_model::{App, AppName};
 
 use super::State;
-use crate::level::WALLS;
 
 /// A part of an app that a person has set up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,9 +47,9 @@ impl State {
         all.filter_map(|work| Some((work, self.paused_for(&app.name, work)?)))
     }
 
-    /// The sender of the current command, from the feature level on that stores it.
+    /// The sender of the current command.
     pub(crate) fn author(&self) -> Option<Email> {
-        self.actor.clone().filter(|_| self.feature_level() >= WALLS)
+        self.actor.clone().filter(|_| !self.predates_walls())
     }
 
     /// `None` for a part that works on nobody's authority, or no longer exists.

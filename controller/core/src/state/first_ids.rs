@@ -6,7 +6,6 @@ use pontoon_model::{AppName, wire};
 use serde::{Deserialize, Serialize};
 
 use super::State;
-use crate::level;
 
 #[wire(kind = 250, level = 5)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +23,7 @@ impl State {
 
     /// For an app that is being created.
     pub(crate) fn record_first_id(&mut self, app: &AppName) {
-        if self.header.feature_level >= level::FIRST_IDS {
+        if !self.predates_first_ids() {
             self.first_ids.insert(app.clone(), FirstIdRow { app: app.clone(), id: self.header.last_id + 1 }.into());
         }
     }

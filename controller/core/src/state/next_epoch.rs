@@ -9,10 +9,8 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use pontoon_model::epoch::{beginning_of, epoch_of};
-use pontoon_model::wire::Wire;
 use pontoon_model::{
-    BackupProgress, BackupWriter, BackupsRow, EdgeStamp, Host, Machine, MachineRole, RevokedKey, RouteVersion,
-    Timestamp,
+    BackupProgress, BackupWriter, BackupsRow, Host, Machine, MachineRole, RevokedKey, RouteVersion, Timestamp,
 };
 
 use super::State;
@@ -36,6 +34,8 @@ impl State {
     /// Turns this state into the first one of the next epoch. All controllers are removed and their keys revoked, except `own`,
     /// the first controller of the new cluster.
     pub fn into_next_epoch(mut self, own: Option<Machine>, now: Timestamp) -> Self {
+        // The only controller of the new cluster runs this version.
+        self.migrate();
         // The index includes the wall clock. Of two clusters made from copies of one, the later one must count higher, and the
         // times in the copies do not tell which that is.
         let index = beginning_of(self.epoch() + 1, now);
@@ -51,10 +51,8 @@ impl State {
         // Agents accept an assignment only if it is newer than theirs.
         let newer = |host: &Host| Arc::new(Host { generation: index, ..host.clone() });
         self.hosts = self.hosts.iter().map(|(name, host)| (name.clone(), newer(host))).collect();
-        // Likewise balancers with the edge table. It has no version before the feature level allows that.
-        if self.header.feature_level >= EdgeStamp::LEVEL {
-            self.change_edge(|_| ());
-        }
+        // Likewise balancers with the edge table.
+        self.change_edge(|_| ());
         let time = self.header.time;
         self.change_trust(|trust| {
             let former = trust.machines.iter().filter(|((role, _), _)| *role == MachineRole::Controller);
@@ -84,9 +82,8 @@ impl State {
         self
     }
 
-    /// The former cluster may still use the backup target. The only controller of the new one runs this version, so the level can rise.
+    /// The former cluster may still use the backup target.
     fn become_new_writer(&mut self, now: Timestamp) {
-        self.header.feature_level = self.header.feature_level.max(level::BACKUP_WRITERS);
         self.header.backup_writer = BackupWriter::restored(now);
         self.header.serials = Default::default();
         if let Some(row) = &self.backups {

@@ -56,13 +56,9 @@ impl State {
         self.operations.insert(operation.id, Arc::new(operation));
     }
 
-    pub(crate) fn has_step_results(&self) -> bool {
-        self.feature_level() >= crate::level::STEP_RESULTS
-    }
-
     /// Gives the result of a volume task to the step that has started it.
     pub(crate) fn note_task_result(&mut self, owner: &AppName, task: u64, result: StepResult) {
-        if !self.has_step_results() {
+        if self.predates_step_results() {
             return;
         }
         let has_started_it = |operation: &&Arc<Operation>| {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use pontoon_model::{Completion, Release, Servo, ServoStatus};
 
 use super::State;
-use crate::level;
 
 /// Whether a servo should run and its agent has reported neither success nor failure yet.
 pub(crate) fn is_coming_up(servo: &Servo) -> bool {
@@ -25,7 +24,7 @@ pub fn has_completed(state: &State, servo: &Servo) -> bool {
     };
     // Not its status, as its agent may start it again.
     servo.last_exit.as_ref().is_some_and(|exit| exit.code == 0)
-        && state.feature_level() >= level::MIN_UPTIME
+        && !state.predates_min_uptime()
         && state.release(&servo.app, servo.release).is_some_and(may_complete)
 }
 

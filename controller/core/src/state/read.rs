@@ -191,16 +191,16 @@ impl State {
         self.hosts.get(name).is_some_and(|host| host.is_left())
     }
 
-    /// How much memory of a host is reserved by servos, and below level 7 by builds.
+    /// How much memory of a host is reserved by servos.
     pub fn reserved_memory(&self, host: &HostName) -> MemoryBytes {
         let servos = self.unsettled.reserved.get(host).copied().unwrap_or_default();
-        let spent = self.unsettled.spent.get(host).filter(|_| self.feature_level() >= crate::level::SPENT_ONE_OFFS);
+        let spent = self.unsettled.spent.get(host).filter(|_| !self.predates_spent_one_offs());
         let builds = self.builds_on(host).map(|build| self.reserved_for(build)).sum();
         servos - spent.copied().unwrap_or_default() + builds
     }
 
     pub(crate) fn reserved_for(&self, build: &Build) -> MemoryBytes {
-        if self.feature_level() >= crate::level::IDLE_MEMORY { MemoryBytes(0) } else { build.usual_memory() }
+        if self.predates_idle_memory() { build.usual_memory() } else { MemoryBytes(0) }
     }
 
     /// The builds that run on a host.

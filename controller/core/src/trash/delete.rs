@@ -14,7 +14,6 @@ use pontoon_model::{
 use super::tables::AppTables;
 use crate::apps::commands::DestroyApp;
 use crate::data::commands::{PruneVolumes, RemoveVolume};
-use crate::level::{RULES, TRASH};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::projects::commands::DestroyProject;
 use crate::state::{State, Trashed};
@@ -55,7 +54,7 @@ impl State {
             self.copy_removed_volumes(&before, owner, &mut rows);
         }
         rows.projects.insert(name.clone(), Project { deploy: None, ..project }.into());
-        if self.feature_level() >= RULES {
+        if !self.predates_rules() {
             rows.git.extend(matching(&before.git, |row| row.is_compose && row.app.as_str() == name.as_str()));
         }
         let role = |roles: &Roles| roles.projects.get(name).copied();
@@ -95,7 +94,7 @@ impl State {
 
     /// Files that would be deleted without anybody asking go at once: they are in use elsewhere, or were never complete.
     pub(crate) fn delete_files(&mut self, command @ PruneVolumes { app, snapshots }: &PruneVolumes) -> Outcome {
-        if self.feature_level() < TRASH {
+        if self.predates_trash() {
             return self.prune_volumes(command);
         }
         let before = self.clone();
@@ -117,7 +116,7 @@ impl State {
         });
         self.expire_leftovers(app);
         if pruned != Copies::default() {
-            if self.feature_level() >= RULES {
+            if !self.predates_rules() {
                 pruned.snapshots_made = before.copies_of(app).map_or(0, |copies| copies.snapshots_made);
             }
             let mut rows = self.no_rows();
@@ -151,10 +150,10 @@ impl State {
     }
 
     fn put_into_trash(&mut self, before: &Self, mut deletion: Deletion, mut rows: Self) {
-        if self.feature_level() < TRASH {
+        if self.predates_trash() {
             return;
         }
-        if self.feature_level() >= RULES {
+        if !self.predates_rules() {
             deletion.linked = rows.linked_apps().filter_map(|app| Some((app.clone(), before.app(app)?.id))).collect();
             for owner in rows.apps.keys().map(|app| before.data_owner(app)) {
                 let folders = before.volumes_of(owner).map(|row| row.folders());
@@ -193,7 +192,7 @@ impl State {
         } = AppTables::of(self);
         rows.releases.extend(matching(releases, |row| row.app == *name));
         rows.builds.extend(matching(builds, |row| row.app == *name && matches!(row.state, BuildState::Ended { .. })));
-        if self.feature_level() >= RULES {
+        if !self.predates_rules() {
             // They have the restore points of its migrations.
             rows.deployments.extend(matching(deployments, |row| row.app == *name && row.phase.is_over()));
             for (id, row) in matching(deployments, |row| row.app == *name && !row.phase.is_over()) {

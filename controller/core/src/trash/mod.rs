@@ -4,10 +4,9 @@
 
 pub(crate) mod commands;
 mod delete;
-mod level_6;
 mod preview;
 mod purge;
-mod restore;
+pub(crate) mod restore;
 mod tables;
 
 pub use restore::{Returning, ReturningLink};

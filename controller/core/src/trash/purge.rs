@@ -12,7 +12,7 @@ use crate::outcome::Rejected;
 use crate::state::{State, Trashed};
 
 impl State {
-    pub(super) fn take_from_trash(&mut self, id: DeletionId) -> Result<Arc<Trashed>, Rejected> {
+    pub(crate) fn take_from_trash(&mut self, id: DeletionId) -> Result<Arc<Trashed>, Rejected> {
         self.trash
             .remove(&id)
             .ok_or_else(|| Rejected::not_found(format!("{id} is not in the trash; see `pontoon trash list`")))
@@ -40,7 +40,7 @@ impl State {
             // The leader deletes the WAL that no base backup needs.
             let histories = archive.histories.into_iter().filter(|history| !history.series.is_empty());
             self.change_copies(&row.app, |copies| drop(copies.archive.histories.splice(..0, histories)));
-            if !had_data && self.feature_level() >= crate::level::RULES {
+            if !had_data && !self.predates_rules() {
                 self.give_data_back(&row.app, &item.deletion);
             }
         }

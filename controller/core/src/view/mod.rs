@@ -14,7 +14,7 @@ use pontoon_model::{
 };
 
 use crate::data::postgres_replication;
-use crate::level::{self, CAREFUL_DEPLOYS};
+use crate::level;
 use crate::placement::groups;
 use crate::state::State;
 use crate::state::host_names::{default_host, default_host_of, host_of_beside};
@@ -133,8 +133,7 @@ fn servo_spec<E>(
     ] {
         env.insert(key.to_owned(), value);
     }
-    let domain =
-        (state.feature_level() >= CAREFUL_DEPLOYS && !release.settings.tcp_check).then(|| own_host(state, &servo.app));
+    let domain = (!release.settings.tcp_check).then(|| own_host(state, &servo.app));
     env.extend(domain.clone().map(|domain| (ServoSpec::DOMAIN.to_owned(), domain)));
     let is_main = servo.one_off.is_none() && release.main_process() == Some(&servo.process);
     let is_unchecked = servo.one_off.is_none() && !release.has_health_check(&servo.process);
@@ -169,7 +168,7 @@ fn servo_spec<E>(
             .or_else(|| image_check.clone().filter(|_| !listens))
             .filter(|_| is_main),
         image_check: image_check.filter(|_| is_main && listens),
-        min_uptime: (is_unchecked && state.feature_level() >= level::MIN_UPTIME).then_some(MIN_UPTIME),
+        min_uptime: is_unchecked.then_some(MIN_UPTIME),
         stop_signal: release.settings.stop_signals.get(servo.process.as_str()).cloned(),
         replaces: replaced_by(state, servo),
         max_tasks: release.settings.max_tasks,
@@ -185,9 +184,7 @@ fn servo_spec<E>(
         entrypoint: overrides.entrypoint,
         arguments: overrides.command,
         wall: state.wall_of(&servo.app),
-        base_image_of: (state.deployment(servo.deployment))
-            .filter(|_| state.feature_level() >= level::MAINTENANCE)
-            .map(|row| row.base_image_of()),
+        base_image_of: state.deployment(servo.deployment).map(|row| row.base_image_of()),
         image_tag: release.settings.image_tag.as_ref().map(|tag| tag.name.clone()),
         keeps_files_for: state.keeps_files_for(servo).or_else(|| state.sets_aside_for(servo)),
         files_are_adopted: state.feature_level() >= level::ADOPTION,
@@ -291,11 +288,11 @@ fn build_spec<E>(
         runtime: build.settings.runtime.is_some().then(|| build.settings.builder_of(build.language)),
         dockerfile,
         cache_id: state.first_id_of(&build.app),
-        layered: state.hosts_that_belong().all(|host| host.has_level_5()),
-        splits_layers: state.hosts_that_belong().all(|host| host.has_level_6()),
-        reports_tag: state.feature_level() >= level::IMAGE_UPDATES,
+        layered: true,
+        splits_layers: true,
+        reports_tag: true,
         pinned: state.pinned_image(&build.app).cloned(),
-        wants_report: state.feature_level() >= level::BUILD_PLANS,
+        wants_report: true,
         previous: previous_bundle(state, build),
         wall: state.wall_of(&build.app),
         cache_owner: state
@@ -309,7 +306,7 @@ fn build_spec<E>(
 fn previous_bundle(state: &State, build: &Build) -> Option<pontoon_model::BlobRef> {
     let live = state.live_release(&build.app)?;
     let has_files = !live.settings.runtime_of(live.language).is_image() && live.settings.service.is_none();
-    (state.feature_level() >= level::BUILD_PLANS && has_files).then_some(live.bundle)
+    has_files.then_some(live.bundle)
 }
 
 /// A host name at which users reach an app: preferably one of its own domains, else the default host name.

@@ -174,7 +174,7 @@ fn a_migration_is_not_undone_twice() {
 
 #[test]
 fn a_hotfix_stops_the_rollback() {
-    for (turns, level) in (0..6).flat_map(|turns| [(turns, level::OPERATIONS), (turns, level::NEWEST)]) {
+    for (turns, level) in (0..6).flat_map(|turns| [(turns, 6), (turns, level::NEWEST)]) {
         let mut world = shop_at(level);
         deploy(&mut world, "bad");
         let id = start_rollback(&mut world);
@@ -293,7 +293,7 @@ fn attach(world: &mut World, service: &str, read_only: bool) {
 
 #[test]
 fn only_what_the_release_command_could_write_to_goes_back() {
-    for level in [level::RULES, level::NEWEST] {
+    for level in [pontoon_core::level::OLDEST, level::NEWEST] {
         let mut world = shop_at(level);
         ["read", "later", "upgraded"].into_iter().for_each(|one| service(&mut world, one, &[Capability::WalArchive]));
         attach(&mut world, "read", true);

@@ -97,7 +97,7 @@ fn old_scripts_are_updated_first_and_an_old_level_says_what_it_loses() {
     let plan = steps::import(&state, &db(), ImportSource::Dump, false, Author::Cluster);
     assert!(matches!(plan.steps[..], [Step::Update { .. }, Step::Import { .. }]), "{plan:?}");
 
-    let mut world = built_in(level::RULES, "valkey", 1);
+    let mut world = built_in(pontoon_core::level::OLDEST, "valkey", 1);
     let (ended, _) = run_import(&mut world, TransferCommand::OUT_OF_MEMORY.into());
     assert!(import::warning(&world.state, &ended).unwrap().contains("is lost"));
     let stop = ended.outcome.unwrap().stop;

@@ -198,7 +198,7 @@ fn services_are_updated_after_those_that_they_need() {
 
 #[test]
 fn at_the_released_level_an_update_stops_and_reverts_in_the_released_format() {
-    let mut world = with_app(crate::archive::hosts_at(pontoon_core::level::IMAGE_UPDATES), true);
+    let mut world = with_app(crate::archive::hosts_at(6), true);
     let id = start(&mut world);
     assert!(matches!(run_to_end(&mut world, id, MOVED).stop, Some(Stop::Failed { cause: Cause::Other, .. })));
     let id = run_to_deploy(&mut world);

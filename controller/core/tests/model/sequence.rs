@@ -27,7 +27,7 @@ fn begins_before_upgrade(seed: u64) -> bool {
 }
 
 fn new_cluster(seed: u64) -> Cluster {
-    Cluster::new(if begins_before_upgrade(seed) { level::RULES - 1 } else { level::NEWEST })
+    Cluster::new(if begins_before_upgrade(seed) { level::OLDEST } else { level::NEWEST })
 }
 
 fn draw(seed: u64) -> Vec<Step> {

@@ -86,10 +86,8 @@ fn two_writers_from_level_6_replay_and_are_named_until_one_is_removed() {
     let old = Command::from(Undelete::new(destroy(&mut world, "shop-db")));
     world.tick(std::time::Duration::from_secs(1));
     deploy(&mut world, &[service("postgres").with_volume(), service("backup").with_volume()], "1");
-    assert!(world.state.check_rules_before_proposing(&old).unwrap_err().message.contains(TWO_WRITERS));
     world.apply(old).unwrap();
     let conflicts = [Conflict::TwoWriters { volume: "files".into(), apps: [app("db"), app("postgres")] }].into();
-    assert_eq!(rules::conflicts(&world.state), conflicts);
     world.apply(RaiseFeatureLevel { to: 7 }).unwrap();
     assert_eq!(rules::conflicts(&world.state), conflicts);
     world.apply(Restart { app: app("postgres") }).unwrap();

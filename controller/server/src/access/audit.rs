@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use pontoon_api::query::{AuditQuery, Order};
 use pontoon_api::{Audit, AuditRecord};
 use pontoon_model::Timestamp;
-use pontoon_proto::{AuditRequest, legacy};
+use pontoon_proto::{AuditRequest, headers};
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
@@ -69,20 +69,14 @@ async fn ask(peer: &Peer, span: &Span) -> Result<Vec<AuditRecord>, String> {
     let limit = u32::try_from(span.limit).unwrap_or(u32::MAX);
     let mut request = Request::new(AuditRequest { since: Timestamp(span.since), limit });
     if span.until < u64::MAX {
-        request.metadata_mut().insert(legacy::AUDIT_UNTIL, MetadataValue::from(span.until));
+        request.metadata_mut().insert(headers::AUDIT_UNTIL, MetadataValue::from(span.until));
     }
     if span.oldest {
-        request.metadata_mut().insert(legacy::AUDIT_OLDEST, MetadataValue::from_static("1"));
+        request.metadata_mut().insert(headers::AUDIT_OLDEST, MetadataValue::from_static("1"));
     }
     let answer = tokio::time::timeout(PEER_TIMEOUT, async { peer.client().audit(request).await }).await;
     let answer = answer.map_err(|_| format!("{name} (it does not answer)"))?;
     let reply = answer.map_err(|status| format!("{name} ({})", status.message()))?;
-    let supports_span = reply.metadata().contains_key(legacy::AUDIT_SPAN);
-    if !supports_span && (span.oldest || span.until < u64::MAX) {
-        return Err(format!(
-            "{name} (its version of Pontoon can only return the newest records; upgrade it to read these)"
-        ));
-    }
     // Skip records that cannot be parsed, such as those of a newer version.
     let records = reply.into_inner().records;
     Ok(records.iter().filter_map(|record| serde_json::from_slice(record).ok()).collect())

@@ -35,10 +35,8 @@ impl LeaderTask for FirstToken {
     async fn lead(&mut self, term: &Term) {
         let command = Command::from(command::AdoptApiToken { hash: self.hash });
         while !self.feed.look(State::has_api_tokens) {
-            if self.feed.look(State::feature_level) >= command.level() {
-                // No later leader adds the link, because the cluster has a token by then.
-                term.uninterrupted(self.adopt(command.clone())).await;
-            }
+            // No later leader adds the link, because the cluster has a token by then.
+            term.uninterrupted(self.adopt(command.clone())).await;
             tokio::time::sleep(CHECK_EVERY).await;
         }
     }

@@ -3,8 +3,8 @@
 use pontoon_api::access::permissions::Operations;
 use pontoon_api::query::OperationsQuery;
 use pontoon_api::{Endpoint, Needs};
+use pontoon_core::State;
 use pontoon_core::revision::Edited;
-use pontoon_core::{State, level};
 use pontoon_model::accounts::Role;
 
 use crate::rest::caller::Caller;
@@ -18,7 +18,7 @@ pub(crate) async fn show(
     let mut operations = Operations::default();
     for &endpoint in Endpoint::ALL.iter().filter(|endpoint| is_allowed(&caller, &state, **endpoint, &query)) {
         operations.allowed.insert(endpoint.name().to_owned());
-        if let Some(edited) = edited_by(endpoint, &query).filter(|_| state.feature_level() >= level::REVISIONS) {
+        if let Some(edited) = edited_by(endpoint, &query) {
             operations.revisions.insert(endpoint.name().to_owned(), state.revision(edited));
         }
     }

@@ -56,10 +56,6 @@ pub(crate) async fn create(
         let role = if scope.access() == Some(TokenAccess::Read) { Role::Viewer } else { Role::Developer };
         scope.app().into_iter().try_for_each(|app| caller.check_app(app, role))?;
         scope.project().into_iter().try_for_each(|project| caller.check_role(project, role))?;
-        if !scope.is_released() {
-            // An older controller could not read the command.
-            api.cluster.require_level(pontoon_core::level::WALLS, &format!("the scope {scope}")).await?;
-        }
     }
     until_first_is_committed(&api).await;
     let token = new_api_token();

@@ -3,9 +3,9 @@
 use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::accounts::sign_in::{self as api, ConnectProvider, Dashboard, SetDashboard, SignInSettings};
+use pontoon_core::State;
 use pontoon_core::command::{ChangeSignIn, SignInChange};
 use pontoon_core::traffic::certificates::{self, Ordering};
-use pontoon_core::{State, level};
 use pontoon_model::SecretPlace;
 use pontoon_model::accounts::{DashboardAddress, IdentityProvider};
 
@@ -19,11 +19,6 @@ use crate::rest::{Api, Cluster};
 
 /// Of a URL, a client's id or its secret, in bytes.
 const MAX_TEXT: usize = 1_024;
-
-async fn apply(cluster: &Cluster, key: Key, change: SignInChange) -> ApiResult<Applied<Changed>> {
-    cluster.require_level(level::ACCOUNTS, "signing in").await?;
-    cluster.change(key, ChangeSignIn { change }).await
-}
 
 pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<SignInSettings> {
     let settings = state.sign_in_settings().clone();
@@ -50,16 +45,13 @@ pub(crate) async fn change(
     Json(body): Json<api::ChangeSignIn>,
 ) -> ApiResult<Applied<Changed>> {
     let api::ChangeSignIn { groups, require_sso, require_totp, allow_from } = body;
-    let allow_from =
-        allow_from.filter(|list| cluster.feed.look(|state| state.feature_level() >= level::WALLS) || !list.is_empty());
     if let Some(list) = &allow_from {
-        crate::rest::allowlist::check_new(&cluster, list).await?;
+        crate::rest::allowlist::check_new(list)?;
         if on_machine.is_none() && !pontoon_model::AddressRange::admit(list, caller.from()) {
             let own = caller.from();
             return Err(ApiError::conflict(format!("this allowlist would lock you out; add your address {own}")));
         }
     }
-    cluster.require_level(level::ACCOUNTS, "signing in").await?;
     let change = SignInChange::Rules { groups, require_sso, require_totp, allow_from };
     super::departure::change_roles(&cluster, &caller, key, ChangeSignIn { change }).await
 }
@@ -98,7 +90,7 @@ pub(crate) async fn connect(
 }
 
 pub(crate) async fn disconnect(Context(cluster): Context<Cluster>, key: Key) -> ApiResult<Applied<Changed>> {
-    apply(&cluster, key, SignInChange::Provider(None)).await
+    cluster.change(key, ChangeSignIn { change: SignInChange::Provider(None) }).await
 }
 
 pub(crate) async fn dashboard(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Option<Dashboard>> {
@@ -132,9 +124,9 @@ pub(crate) async fn set_dashboard(
             address.host
         )));
     }
-    apply(&api.cluster, key, SignInChange::Address(Some(address))).await
+    api.cluster.change(key, ChangeSignIn { change: SignInChange::Address(Some(address)) }).await
 }
 
 pub(crate) async fn end_dashboard(Context(cluster): Context<Cluster>, key: Key) -> ApiResult<Applied<Changed>> {
-    apply(&cluster, key, SignInChange::Address(None)).await
+    cluster.change(key, ChangeSignIn { change: SignInChange::Address(None) }).await
 }

@@ -6,10 +6,9 @@ use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::accounts::sign_in::INVITATION_PAGE;
 use pontoon_api::accounts::{self as api, Invitation, InviteUser, LinkOptions, ResetUser};
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::query::RemoveUserQuery;
+use pontoon_core::State;
 use pontoon_core::command::{ChangeUser, UserChange};
-use pontoon_core::{State, level};
 use pontoon_model::accounts::{Email, Method, User};
 use pontoon_model::{Digest, SecretPlace};
 use reqwest::Url;
@@ -63,9 +62,7 @@ pub(crate) async fn invite(
             user.roles
         )));
     }
-    let key = if demoted.is_some() { Key::none().raising(EarlyRaise::InviteAgain) } else { Key::none() };
-    make_link(&cluster, &caller, key, email, link, |invitation, ttl| UserChange::Invite { invitation, ttl, roles })
-        .await
+    make_link(&cluster, &caller, email, link, |invitation, ttl| UserChange::Invite { invitation, ttl, roles }).await
 }
 
 pub(crate) async fn reset(
@@ -75,18 +72,16 @@ pub(crate) async fn reset(
     Json(ResetUser { totp, link }): Json<ResetUser>,
 ) -> ApiResult<Applied<Invitation>> {
     let change = |invitation, ttl| UserChange::Reset { invitation, ttl, totp };
-    make_link(&api.cluster, &caller, Key::none(), email, link, change).await
+    make_link(&api.cluster, &caller, email, link, change).await
 }
 
 async fn make_link(
     cluster: &Cluster,
     caller: &Caller,
-    key: Key,
     email: Email,
     options: LinkOptions,
     change: impl FnOnce(Digest, Duration) -> UserChange,
 ) -> ApiResult<Applied<Invitation>> {
-    cluster.require_level(level::ACCOUNTS, "an account").await?;
     let state = cluster.newest_state().await?;
     let server = options.mail.then(|| smtp_server(cluster, &state)).transpose()?;
     let (code, ttl) = (new_secret(), options.ttl_seconds.map_or(LINK_LIFE, Duration::from_secs));
@@ -95,7 +90,7 @@ async fn make_link(
         UserChange::Invite { roles, .. } => Some(roles.clone()),
         _ => state.user(&email).map(|user| user.roles.clone()),
     };
-    let (_, index) = cluster.propose(key.sent_by(caller), command).await?;
+    let (_, index) = cluster.propose(Key::none().sent_by(caller), command).await?;
     let address = state.edge().dashboard().map(ToString::to_string).unwrap_or_default();
     let (link, mut mail_error) = (format!("{address}{INVITATION_PAGE}?code={code}"), None);
     if let Some(server) = server {

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use pontoon_consensus::{Proposer, StateFeed};
+use pontoon_core::State;
 use pontoon_core::command::Restart;
 use pontoon_core::placement::balance::{self, Bounds};
-use pontoon_core::{State, level};
 use pontoon_model::{App, AppName, Host, Release, Timestamp};
 use tokio::time::{Instant, sleep};
 
@@ -48,6 +48,6 @@ impl LeaderTask for BalanceKeeper {
 fn next(state: &State, now: Timestamp, may_move: impl Fn(&AppName) -> bool) -> Option<AppName> {
     let wants = |app: &App, release: &Release| release.settings.placement.balance && may_move(&app.name);
     let has_settled = |host: &Host| now.since(host.registered_at) >= SETTLED_AFTER;
-    let is_quiet = state.feature_level() >= level::FACTS && state.apps().all(|app| app.deployment.is_none());
+    let is_quiet = state.apps().all(|app| app.deployment.is_none());
     is_quiet.then(|| balance::next(state, &Bounds { may_move: &wants, may_fill: &has_settled }))?
 }

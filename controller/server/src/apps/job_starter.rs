@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pontoon_core::command::{EndOneOff, RunJob};
-use pontoon_core::{Command, State, level};
+use pontoon_core::{Command, State};
 use pontoon_kit::next_tick;
 use pontoon_model::{AppName, Timestamp};
 use pontoon_source::Schedule;
@@ -71,9 +71,6 @@ impl Jobs {
 }
 
 fn scheduled(state: &State) -> Vec<ScheduledJob> {
-    if state.feature_level() < level::FACTS {
-        return Vec::new();
-    }
     let jobs = state.apps().flat_map(|app| state.jobs_of(app).into_iter().map(move |job| (app, job)));
     let with_schedule = jobs.filter_map(|(app, (name, (job, since)))| {
         // Checked when it was deployed or set.
@@ -100,7 +97,6 @@ impl ScheduledJob {
 #[cfg(test)]
 mod tests {
     use pontoon_core::Reply;
-    use pontoon_core::command::RaiseFeatureLevel;
 
     use super::*;
     use crate::apps::testing::{apply, cluster};
@@ -130,7 +126,6 @@ mod tests {
             [Command::RunJob(run)] => run.planned,
             other => panic!("{other:?}"),
         };
-        apply(&mut state, before, RaiseFeatureLevel { to: level::FACTS + 1 });
         assert_eq!(planned(jobs.due(&state, after(5))), after(1));
         let job = pontoon_model::Job {
             schedule: "* * * * *".into(),

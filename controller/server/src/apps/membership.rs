@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::projects::{MoveApp, ProjectChanged};
+use pontoon_core::State;
 use pontoon_core::command::{AddToProject, CreateApp};
 use pontoon_core::state::host_names::default_host_of;
-use pontoon_core::{State, level};
 use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, ProjectName, Scope, Secret, SecretPlace};
@@ -65,7 +65,6 @@ pub(crate) async fn create(
     let Some(project) = project_for(caller, project)? else {
         return Ok(cluster.propose(key, CreateApp { name: app.clone() }).await?.1);
     };
-    cluster.require_level(level::PROJECTS, "a project").await?;
     let command = |state: &State| {
         check_name(state, caller, app)?;
         let env = shared_variables(cluster, state, &project, app)?;
@@ -83,8 +82,6 @@ pub(crate) async fn move_app(
 ) -> ApiResult<Applied<ProjectChanged>> {
     let command = |state: &State| {
         let env = shared_variables(&cluster, state, &project, &app)?;
-        // Below that level, everything is kept.
-        let keep = keep && state.feature_level() >= level::WALLS;
         Ok(AddToProject { project: project.clone(), app: app.clone(), create: false, env, keep })
     };
     let before = cluster.newest_state().await?;

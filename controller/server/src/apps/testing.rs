@@ -16,7 +16,7 @@ pub(crate) fn apply(state: &mut State, now: Timestamp, command: impl Into<Comman
 pub(crate) fn cluster(schedule: &str) -> (State, Timestamp) {
     let (mut state, now) = (State::default(), Timestamp(1_800_000_000_000 - 60_000));
     let (app, host): (AppName, HostName) = ("shop".parse().unwrap(), "a".parse().unwrap());
-    for to in 2..=level::FACTS {
+    for to in 2..=level::OLDEST {
         apply(&mut state, now, RaiseFeatureLevel { to });
     }
     apply(&mut state, now, CreateApp { name: app.clone() });

@@ -83,7 +83,7 @@ pub(crate) async fn update(
     key: Key,
     Path(app): Path<AppName>,
 ) -> ApiResult<Applied<Changed>> {
-    let state = cluster.state_for_operation().await?;
+    let state = cluster.state_to_seal_by().await?;
     if let Some(started) = started_before(&state, key)? {
         return Ok(started.into());
     }

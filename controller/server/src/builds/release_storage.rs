@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use pontoon_consensus::{Peers, Proposer, StateFeed};
+use pontoon_core::Plan;
 use pontoon_core::builds::storage;
-use pontoon_core::{Plan, level};
 use pontoon_model::ControllerId;
 
 use crate::blobs::BlobStore;
@@ -28,9 +28,7 @@ impl LeaderTask for StorageKeeper {
     async fn lead(&mut self, _: &Term) {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
-            if self.feed.look(|state| state.feature_level() >= level::FACTS) {
-                self.check().await;
-            }
+            self.check().await;
         }
     }
 }

@@ -4,7 +4,7 @@ use axum::extract::State as Context;
 use pontoon_api::StartBuild;
 use pontoon_api::builds::settings::{AppSettings, ChangeSettings, DeployedCode, SettingsChanged};
 use pontoon_core::command::{BuildSource, StoreSettings};
-use pontoon_core::{Reply, State, level};
+use pontoon_core::{Reply, State};
 use pontoon_model::{App, AppName, Build, StoredSettings, check_stored_settings};
 use pontoon_source::History;
 
@@ -35,7 +35,6 @@ pub(crate) async fn change(
     Path(name): Path<AppName>,
     Json(body): Json<ChangeSettings>,
 ) -> ApiResult<Applied<SettingsChanged>> {
-    api.cluster.require_level(level::STORED_SETTINGS, "a stored setting").await?;
     let state = api.cluster.newest_state().await?;
     let app = find_app(&state, &name)?;
     caller.check_change(&state, &name)?;

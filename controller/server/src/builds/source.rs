@@ -12,8 +12,8 @@ use pontoon_api::builds::source::{MAX_IMAGE_PACKED, MAX_PACKED};
 use pontoon_api::observability::usage::UnkeptFiles;
 use pontoon_api::query::{InspectQuery, UploadQuery};
 use pontoon_api::{DownloadSource, ErrorCode, Source};
+use pontoon_core::State;
 use pontoon_core::command::NoteUpload;
-use pontoon_core::{State, level};
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, ProcessName};
 use pontoon_model::{CollectMap, Digest};
@@ -49,7 +49,7 @@ pub(crate) async fn upload(
     let (_permit, incoming) = receive(&api, allowed, &headers, body).await?;
     let source = accept_with(&api, history(&api.cluster.feed.snapshot(), &app), &query, incoming).await?;
     if !query.dry_run {
-        note_upload(&api, app, &source).await?;
+        api.cluster.propose(Key::none(), NoteUpload { app, source: source.digest }).await?;
     }
     Ok(Json(source))
 }
@@ -107,23 +107,13 @@ pub(crate) async fn download(
         incoming.write(&bytes).await?;
     }
     let source = accept(&api, &app, incoming).await?;
-    note_upload(&api, app, &source).await?;
+    api.cluster.propose(Key::none(), NoteUpload { app, source: source.digest }).await?;
     Ok(Json(source))
-}
-
-async fn note_upload(api: &Api, app: AppName, source: &Source) -> ApiResult<()> {
-    if api.cluster.feed.look(State::feature_level) >= level::WALLS {
-        api.cluster.propose(Key::none(), NoteUpload { app, source: source.digest }).await?;
-    }
-    Ok(())
 }
 
 /// Checks that the caller has more than the digest of a source, which every viewer sees. An unknown one gets the same answer.
 pub(super) async fn check_may_build(api: &Api, caller: &Caller, source: Digest) -> ApiResult<()> {
-    let is_own = |state: &State| {
-        state.feature_level() < level::WALLS
-            || state.apps_with_source(source).any(|app| caller.check_change(state, app).is_ok())
-    };
+    let is_own = |state: &State| state.apps_with_source(source).any(|app| caller.check_change(state, app).is_ok());
     // It may have just been uploaded through another controller.
     if caller.is_admin() || api.cluster.feed.look(is_own) || is_own(&*api.cluster.newest_state().await?) {
         return Ok(());
@@ -230,8 +220,7 @@ pub(crate) fn history(state: &State, app: &AppName) -> History {
     let own_size = state.app(app).and_then(|row| row.scale.get(&ProcessName::web()));
     let most = new.most_memory.into_iter().chain(state.memory_quota_of(app)).min();
     History {
-        keeps_former_defaults: new.keeps_former_defaults
-            || state.live_release(app).is_some_and(|release| !release.settings.has_framework_defaults),
+        keeps_former_defaults: state.live_release(app).is_some_and(|release| !release.settings.has_framework_defaults),
         memory: own_size.map(|scale| scale.size.memory),
         most_memory: most,
         jobs: state.app(app).iter().flat_map(|row| row.jobs.values()).map(|(job, _)| job.command.clone()).collect(),
@@ -240,18 +229,13 @@ pub(crate) fn history(state: &State, app: &AppName) -> History {
         variables: state.app(app).iter().flat_map(|row| row.env.keys()).cloned().collect(),
         runtime: state.releases(app).next_back().map(|release| release.settings.builder_of(release.language)),
         live_has_web: state.live_release(app).map(|release| release.processes.contains_key(&ProcessName::web())),
-        ignores_platform_files: new.ignores_platform_files
-            || state.live_release(app).is_some_and(|release| !release.settings.reads_platform_files),
+        ignores_platform_files: state.live_release(app).is_some_and(|release| !release.settings.reads_platform_files),
         ..new
     }
 }
 
 fn history_of_new_app(state: &State) -> History {
-    let is_below_level_7 = state.feature_level() < level::BUILD_PLANS;
     History {
-        ignores_platform_files: state.feature_level() < level::PLATFORM_FILES,
-        is_below_level_7,
-        keeps_former_defaults: is_below_level_7,
         most_memory: state.hosts_that_belong().map(|host| host.capacity.memory).max(),
         now: Some(pontoon_kit::clock::unix_millis()),
         ..History::default()

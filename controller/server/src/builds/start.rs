@@ -3,14 +3,11 @@
 use std::collections::BTreeMap;
 
 use pontoon_api::apps::side_release::SetSideRelease;
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::manifest::{default_size, initial_scale};
 use pontoon_api::{PreviewSettings, StartBuild};
 use pontoon_core::command::{self, BuildSource};
-use pontoon_core::{Command, Reply, State, check_env_value, level};
-use pontoon_model::{
-    self as model, AppName, BlobRef, BuildId, CanaryPlan, CollectMap, Digest, PreviewPlan, ReleaseSettings,
-};
+use pontoon_core::{Reply, State, check_env_value, level};
+use pontoon_model::{self as model, AppName, BlobRef, BuildId, CanaryPlan, CollectMap, Digest, PreviewPlan};
 use pontoon_source::{Detected, History, Inspection, Note, fitting};
 
 use super::source::{examine, history};
@@ -50,29 +47,18 @@ impl Builder {
     pub(crate) async fn start(
         &self,
         caller: &Caller,
-        mut key: Key,
+        key: Key,
         app: &AppName,
         wanted: StartBuild,
     ) -> ApiResult<Applied<BuildId>> {
         let cluster = &self.cluster;
         let state = cluster.feed.snapshot();
         caller.check_change(&state, app)?;
-        let (source, files, mut detected) = self.check(&state, app, &wanted, history(&state, app)).await?;
-        let raise = EarlyRaise::DeployWithRuntime;
-        if raise.applies_at(state.feature_level())
-            && wanted.preview.is_none()
-            && is_only_detected_anew(&files, &detected)
-        {
-            key = key.raising(raise);
-            fit_to_cluster(&state.at_level(raise.needed_level()), &mut detected)?;
-        }
+        let (source, detected) = self.check(&state, app, &wanted, history(&state, app)).await?;
         let beside =
             wanted.beside.map(|SetSideRelease { share, servos: count }| command::RunSideRelease { share, count });
         if wanted.preview.is_some() && beside.is_none_or(|beside| beside.share > 0) {
             return Err(ApiError::invalid("only a preview can have variables and processes of its own"));
-        }
-        if state.feature_level() < level::UNDO {
-            set_scaling_at_once(cluster, &state, app, &detected, beside.is_some()).await?;
         }
         let (reply, index) = if wanted.preview.is_some() || variables::generates(&detected.manifest) {
             let build = |state: &State| {
@@ -81,11 +67,11 @@ impl Builder {
                 let plan = |own| preview_plan(cluster, state, app, own, has_release_command);
                 detected.settings.preview = wanted.preview.as_ref().map(plan).transpose()?;
                 detected.settings.generated_env = variables::generate(cluster, state, app, &detected.manifest)?;
-                Ok(oldest_form(build_command(app, source, detected, beside)))
+                Ok(build_command(app, source, detected, beside))
             };
             cluster.propose_sealed(key, build).await?
         } else {
-            cluster.propose(key, oldest_form(build_command(app, source, detected, beside))).await?
+            cluster.propose(key, build_command(app, source, detected, beside)).await?
         };
         match reply {
             Reply::Build(build) => Ok(Applied { index, body: build }),
@@ -105,7 +91,7 @@ impl Builder {
         wanted: &StartBuild,
         history: History,
     ) -> ApiResult<BuildSource> {
-        let (source, _, mut detected) = self.check(state, app, wanted, history).await?;
+        let (source, mut detected) = self.check(state, app, wanted, history).await?;
         detected.settings.generated_env = variables::generate(&self.cluster, state, app, &detected.manifest)?;
         Ok(build_command(app, source, detected, None))
     }
@@ -117,7 +103,7 @@ impl Builder {
         app: &AppName,
         wanted: &StartBuild,
         history: History,
-    ) -> ApiResult<(BlobRef, Inspection, Detected)> {
+    ) -> ApiResult<(BlobRef, Detected)> {
         find_app(state, app)?;
         self.fetcher.ensure(&wanted.source).await?;
         let size = self.store.size(&wanted.source).await.ok_or(BlobError::Missing { digest: wanted.source })?;
@@ -130,7 +116,7 @@ impl Builder {
         add_wishes(&mut detected, wanted)?;
         // Below this level nothing is compared.
         detected.settings.is_forced = wanted.force && state.feature_level() >= level::SAFE_DEFAULTS;
-        fit_to_cluster(state, &mut detected)?;
+        complete_settings(state, &mut detected)?;
         if detected.settings.service.is_none() && state.check_takes_settings(find_app(state, app)?).is_ok() {
             make_repeatable(&mut detected, source, wanted);
             if state.live_release(app).is_none() {
@@ -150,20 +136,8 @@ impl Builder {
         if !self.cluster.is_dry_run() {
             self.replicator.replicate(source).await?;
         }
-        Ok((source, files, detected))
+        Ok((source, detected))
     }
-}
-
-/// Whether version 0.1 deployed such a source, which asks for nothing new, but gets settings from today's detection.
-fn is_only_detected_anew(files: &Inspection, detected: &Detected) -> bool {
-    let Detected { settings, manifest, builder, .. } = detected;
-    let none = ReleaseSettings::default();
-    let asked_for = ReleaseSettings { runtime: None, builder: None, build_env: Default::default(), ..settings.clone() };
-    let is_plain = asked_for == none && manifest.build.packages.is_empty() && builder.name() != "image";
-    let was_deployable = builder.language() != model::Language::Procfile
-        || !manifest.processes.is_empty()
-        || ["Procfile", "requirements.txt", "package.json", "index.html"].iter().any(|name| files.has_file(name));
-    *settings != none && is_plain && was_deployable
 }
 
 /// Adds what the request says about the release.
@@ -185,41 +159,19 @@ fn make_repeatable(detected: &mut Detected, source: BlobRef, wanted: &StartBuild
     });
 }
 
-/// Keeps the settings that all controllers can read, and chooses the architecture.
-fn fit_to_cluster(state: &State, detected: &mut Detected) -> ApiResult<()> {
-    let level = state.feature_level();
-    if level < level::PLATFORM_FILES {
-        // Only for people to read, so a push works during an upgrade.
-        detected.settings.commit = None;
-        check_no_own_steps(detected)?;
-    } else {
-        detected.settings.required_env = variables::required(&detected.manifest);
-        // A promotion brings the build along.
-        detected.settings.required_env.retain(|name| Some(name.as_str()) != detected.plan.build_secret());
-        detected.settings.build_env.extend(detected.plan.variables());
-    }
-    if level >= level::BUILD_PLANS {
-        detected.settings.built_in = detected.plan.built_in.clone();
-    }
-    if level >= level::DATA_FOLDERS {
-        detected.settings.data_folders = detected.data_folders.take();
-    }
-    if level >= level::DATABASE_VARIABLES {
-        detected.settings.database_variables = std::mem::take(&mut detected.database_variables);
-    }
-    if let Some(service) = &mut detected.settings.service
-        && level < level::SERVICE_CAPABILITIES
-    {
-        // It runs all the same. Commands that need one say that it must be updated first.
-        service.supports.clear();
-    }
-    let image_for = detected.settings.architecture.take();
-    if level >= level::FACTS {
-        detected.settings.build_memory = Some(detected.build_memory());
-        if let Some(wanted) = image_for {
-            let hosts = state.hosts_that_belong().map(|host| host.facts.architecture.as_ref());
-            detected.settings.architecture = fitting(wanted, hosts)?;
-        }
+/// Adds what the plan has found to the settings, and chooses the architecture.
+fn complete_settings(state: &State, detected: &mut Detected) -> ApiResult<()> {
+    detected.settings.required_env = variables::required(&detected.manifest);
+    // A promotion brings the build along.
+    detected.settings.required_env.retain(|name| Some(name.as_str()) != detected.plan.build_secret());
+    detected.settings.build_env.extend(detected.plan.variables());
+    detected.settings.built_in = detected.plan.built_in.clone();
+    detected.settings.data_folders = detected.data_folders.take();
+    detected.settings.database_variables = std::mem::take(&mut detected.database_variables);
+    detected.settings.build_memory = Some(detected.build_memory());
+    if let Some(wanted) = detected.settings.architecture.take() {
+        let hosts = state.hosts_that_belong().map(|host| host.facts.architecture.as_ref());
+        detected.settings.architecture = fitting(wanted, hosts)?;
     }
     Ok(())
 }
@@ -259,15 +211,6 @@ fn preview_plan(
         migrates: own.migrate && state.feature_level() >= level::SAFE_DEFAULTS,
         is_unmigrated: false,
     })
-}
-
-fn check_no_own_steps(detected: &Detected) -> ApiResult<()> {
-    match model::Runtime::has_own_steps(&detected.settings.build_env) {
-        false => Ok(()),
-        true => {
-            Err(ApiError::conflict(level::refusal("a command, hooks or assets under [build]", level::PLATFORM_FILES)))
-        }
-    }
 }
 
 /// Refuses to publish an app for the first time whose former server kept strangers out.
@@ -338,30 +281,8 @@ fn add_scaling(state: &State, app: &AppName, detected: &mut Detected) -> ApiResu
     if state.autoscale_of(app).is_none_or(|known| known.rules != rules) {
         autoscale::check(&rules, &detected.processes).map_err(|why| ApiError::invalid(format!("[autoscale] {why}")))?;
     }
-    if state.feature_level() >= level::UNDO {
-        detected.settings.initial_scale =
-            wanted_scale(state, app, detected)?.into_iter().map(with_defaults).collect_map();
-        detected.settings.autoscale = rules;
-    }
-    Ok(())
-}
-
-/// During an upgrade, older controllers would ignore these settings of a build.
-async fn set_scaling_at_once(
-    cluster: &Cluster,
-    state: &State,
-    app: &AppName,
-    detected: &Detected,
-    is_side: bool,
-) -> ApiResult<()> {
-    let row = find_app(state, app)?;
-    for set in wanted_scale(state, app, detected)?.into_iter().filter(|set| !row.scale.contains_key(&set.process)) {
-        cluster.change(Key::none(), set).await.map_err(|error| error.within("[scale] of pontoon.toml"))?;
-    }
-    let rules = detected.manifest.autoscale.clone();
-    if !is_side && !rules.is_empty() {
-        cluster.change(Key::none(), command::SetAutoscale { app: app.clone(), rules }).await?;
-    }
+    detected.settings.initial_scale = wanted_scale(state, app, detected)?.into_iter().map(with_defaults).collect_map();
+    detected.settings.autoscale = rules;
     Ok(())
 }
 
@@ -424,18 +345,4 @@ fn build_command(
 ) -> BuildSource {
     let Detected { language, processes, health, settings, .. } = detected;
     BuildSource { app: app.clone(), source, language, processes, health, settings: Box::new(settings), beside }
-}
-
-/// Uses the newest command only if there are settings, so that builds also work while a cluster is being upgraded.
-fn oldest_form(build: BuildSource) -> Command {
-    if *build.settings != ReleaseSettings::default() {
-        return build.into();
-    }
-    let BuildSource { app, source, language, processes, health, beside, .. } = build;
-    match beside {
-        None => command::StartBuild { app, source, language, processes, health }.into(),
-        Some(command::RunSideRelease { share, count }) => {
-            command::StartSideBuild { app, source, language, processes, health, share, count }.into()
-        }
-    }
 }

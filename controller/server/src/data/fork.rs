@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_core::operations::steps::{self, NewService};
 use pontoon_model::CollectMap;
 use pontoon_model::operations::{Author, Step};
 use pontoon_model::{AppName, Link};
 
 use crate::rest::Cluster;
-use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::error::ApiResult;
 use crate::rest::extract::Key;
 use crate::rest::params::find_app;
 
@@ -39,13 +38,6 @@ pub(crate) async fn attach(
         ..NewService::default()
     };
     let plan = steps::create_service(copy, find_app(&state, copy)?.project_name(), new, Author::Cluster);
-    let raise = EarlyRaise::ForkForPreview;
-    let started = match cluster.start_operation(Key::none().raising(raise), plan, None).await {
-        // So the commit is tried again, until the last machine is upgraded.
-        Err(error) if raise.applies_at(state.feature_level()) => {
-            return Err(ApiError::unavailable(error.into_detail().message));
-        }
-        started => started?,
-    };
+    let started = cluster.start_operation(Key::none(), plan, None).await?;
     cluster.until_succeeded(started.body.id, TIMEOUT).await
 }

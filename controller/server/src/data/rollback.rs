@@ -19,7 +19,7 @@ pub(crate) async fn with_data(
     Path(app): Path<AppName>,
     Json(RollBackWithData { to, keep_env, before, restore_point, live }): Json<RollBackWithData>,
 ) -> ApiResult<Applied<api::DataRollback>> {
-    let state = cluster.state_for_operation().await?;
+    let state = cluster.state_to_seal_by().await?;
     let choice = match (before, restore_point) {
         (Some(deployment), _) => Choice::Before(deployment),
         (None, Some(time)) => Choice::At(Timestamp(time)),

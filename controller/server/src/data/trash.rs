@@ -8,10 +8,10 @@ use pontoon_api::Changed;
 use pontoon_api::accounts::OneTimeCode;
 use pontoon_api::data::trash::{self as api, Undeleted};
 use pontoon_consensus::{Consensus, ProposeError};
-use pontoon_core::command::{ChangeEnv, PresentVariables, Purge, PurgeReason, StepCommand, Undelete};
+use pontoon_core::State;
+use pontoon_core::command::{PresentVariables, Purge, PurgeReason, Undelete};
 use pontoon_core::operations::steps;
-use pontoon_core::trash::{Notes, Returning, ReturningLink};
-use pontoon_core::{State, level};
+use pontoon_core::trash::{Returning, ReturningLink};
 use pontoon_kit::next_tick;
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Deleted, Deletion, DeletionId};
@@ -33,7 +33,7 @@ use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::operation::started_before;
 use crate::rest::paging::{Paged, Paging};
-use crate::rest::params::{find_app, parse_id};
+use crate::rest::params::parse_id;
 
 const CHECK_EVERY: Duration = Duration::from_secs(60);
 
@@ -71,7 +71,7 @@ pub(crate) async fn restore(
     key: Key,
     Path(id): Path<String>,
 ) -> ApiResult<Applied<Undeleted>> {
-    let (id, state) = (parse_id(&id)?, cluster.state_for_operation().await?);
+    let (id, state) = (parse_id(&id)?, cluster.state_to_seal_by().await?);
     if let Some(Applied { index, body }) = started_before(&state, key)? {
         return Ok(Applied { index, body: Undeleted { operation: body.id, notes: Vec::new() } });
     }
@@ -84,7 +84,8 @@ pub(crate) async fn restore(
         caller.check_project(&restored, &project.name)?;
     }
     let variables = present_variables(&cluster, &restored, &returning)?;
-    let (commands, notes) = commands_to_restore(&state, Undelete { deletion: id, variables })?;
+    let undelete = Undelete { deletion: id, variables };
+    let (notes, commands) = (state.preview_undelete(&undelete)?, vec![undelete.into()]);
     let after = state.after(&commands)?;
     let is_deployed = |app: &AppName| state.app(app).is_some_and(|row| Some(row) != after.app(app));
     let linked = BTreeSet::from_iter(returning.links.into_iter().map(|one| one.from).filter(is_deployed));
@@ -110,31 +111,6 @@ fn present_variables(
         all.entry(from.clone()).or_default().urls.extend(env::sealed(cluster, restored, from, &urls)?);
     }
     Ok(all)
-}
-
-/// Below level 7 the command has no variables, and further commands do what they can of its work.
-fn commands_to_restore(state: &State, undelete: Undelete) -> ApiResult<(Vec<StepCommand>, Notes)> {
-    if state.feature_level() >= level::RULES {
-        let notes = state.preview_undelete(&undelete)?;
-        return Ok((vec![undelete.into()], notes));
-    }
-    let (first, plain) = (state.files_to_restore_first(undelete.deletion), Undelete::new(undelete.deletion));
-    let mut commands = Vec::from_iter(first.into_iter().map(|files| Undelete::new(files).into()));
-    let mut notes = state.after(&commands)?.preview_undelete(&plain)?;
-    commands.push(plain.into());
-    let restored = state.after(&commands)?;
-    for (app, PresentVariables { mut urls, shared }) in undelete.variables {
-        let row = find_app(&restored, &app)?;
-        let has_changed = |name: &String| row.env.get(name) != shared.get(name);
-        if row.shared_env.iter().any(has_changed) || shared.keys().any(|name| !row.env.contains_key(name)) {
-            notes.push(format!("{app} has the shared variables of the time of its removal; set those again"));
-        }
-        urls.retain(|name, url| row.env.get(name) != Some(url));
-        if !urls.is_empty() {
-            commands.push(ChangeEnv { app, set: urls, unset: Vec::new() }.into());
-        }
-    }
-    Ok((commands, notes))
 }
 
 pub(crate) async fn purge(

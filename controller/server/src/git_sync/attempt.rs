@@ -2,8 +2,8 @@
 
 use pontoon_api::StartBuild;
 use pontoon_api::builds::source::MAX_PACKED;
+use pontoon_core::State;
 use pontoon_core::apps::data_folders;
-use pontoon_core::{State, level};
 use pontoon_model::git::{Attempt, GitRow, Outcome};
 use pontoon_model::{AppName, Build, BuildOutcome, BuildState, Commit, Phase};
 
@@ -152,7 +152,7 @@ impl Watcher {
     /// Whether the message of its commit asks for that. The first commit is deployed all the same, and so is one that somebody retries.
     pub(super) async fn is_skipped(&self, attempt: &Attempt, before: Option<&Attempt>) -> ApiResult<bool> {
         let is_pushed = before.is_some_and(|before| before.commit.id != attempt.commit.id);
-        if !is_pushed || self.connection.api.cluster.feed.look(State::feature_level) < level::DEPLOY_RULES {
+        if !is_pushed {
             return Ok(false);
         }
         self.checkout.inspect(|repository, _| repository.asks_to_skip(FETCHED)).await

@@ -5,8 +5,8 @@ use pontoon_api::Source;
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::git_sync::{ConnectGit, FindRepositories, GitChanged, Repositories};
 use pontoon_api::query::InspectQuery;
+use pontoon_core::State;
 use pontoon_core::command::{ChangeGit, GitChange};
-use pontoon_core::{State, level};
 use pontoon_kit::network::is_public;
 use pontoon_model::AppName;
 use pontoon_model::accounts::Role;
@@ -38,7 +38,6 @@ pub(crate) async fn connect(
     Json(body): Json<ConnectGit>,
 ) -> ApiResult<Applied<GitChanged>> {
     let (api, address) = (&sync.api, Address::parse(&body.url)?);
-    api.cluster.require_level(level::GIT, "connecting a repository").await?;
     let state = api.cluster.newest_state().await?;
     state.check_takes_git(&app)?;
     let project = state.pushed_project(&app).map(|project| &project.name);

@@ -5,7 +5,8 @@ mod tests;
 
 use std::future::pending;
 
-use pontoon_consensus::Leadership;
+use pontoon_consensus::{Leadership, StateFeed};
+use pontoon_core::{State, level};
 use pontoon_kit::CancellationToken;
 use tokio::sync::{RwLock, watch};
 
@@ -44,18 +45,24 @@ impl Term {
 /// Runs each [`LeaderTask`] on its own, so that a slow one delays no other.
 pub(crate) struct Runner<'a> {
     pub(crate) tasks: &'a mut Tasks,
+    pub(crate) feed: StateFeed,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) stopping: CancellationToken,
 }
 
 impl Runner<'_> {
     pub(crate) fn add<T: LeaderTask>(&mut self, task: T) {
-        self.tasks.spawn(T::NAME, until(self.stopping.clone(), run(task, self.leadership.clone())));
+        let (feed, leadership) = (self.feed.clone(), self.leadership.clone());
+        self.tasks.spawn(T::NAME, until(self.stopping.clone(), run(task, feed, leadership)));
     }
 }
 
 /// Returns when consensus has ended.
-async fn run(mut task: impl LeaderTask, mut leadership: watch::Receiver<Leadership>) {
+async fn run(mut task: impl LeaderTask, mut feed: StateFeed, mut leadership: watch::Receiver<Leadership>) {
+    // No host can register before, so the planner would take all of them for lost.
+    while feed.look(State::feature_level) < level::OLDEST {
+        feed.changed().await;
+    }
     while let Ok(number) = leadership.wait_for(|now| now.leading).await.map(|now| now.term) {
         let term = Term { number, busy: RwLock::new(()) };
         let ended = async {

@@ -9,7 +9,7 @@ use pontoon_kit::{Role, rpc};
 use pontoon_model::{ControllerName, Digest, MachineRole, Timestamp};
 use pontoon_proto::{InspectRequest, Inspected, MembershipReply, MembershipRequest, SealingKeysRequest};
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 
 use crate::peers::PEER_TIMEOUT;
 use crate::sealing;
@@ -151,15 +151,13 @@ impl Admission {
             loop {
                 let status = peer.client().inspect(InspectRequest { from: self.consensus.id() }).await?.into_inner();
                 if status.applied >= now {
-                    return Ok(status);
+                    return Ok::<_, Status>(status);
                 }
                 sleep(CHECK_EVERY).await;
             }
         });
         let status: Inspected = match reply.await {
             Ok(Ok(status)) => status,
-            // An older version, which asks to vote only once it has them.
-            Ok(Err(status)) if Status::code(&status) == Code::Unimplemented => return Ok(None),
             Ok(Err(_)) | Err(_) => {
                 return Err(Objection::Temporary(format!(
                     "{name} does not answer or has not caught up, so it is unknown whether it has all bundles"
@@ -177,8 +175,6 @@ impl Admission {
         let request = SealingKeysRequest { from: self.consensus.id(), offered: None };
         let reply = match timeout(PEER_TIMEOUT, peer.client().sealing_keys(request)).await {
             Ok(Ok(reply)) => reply.into_inner(),
-            // An older version; nothing is sealed while the cluster has one.
-            Ok(Err(status)) if Status::code(&status) == Code::Unimplemented => return Ok(()),
             Ok(Err(_)) | Err(_) => {
                 return Err(Objection::Temporary(format!("{} does not report which sealing keys it has", peer.name())));
             }

@@ -9,8 +9,8 @@ use http::StatusCode;
 use pontoon_api::query::RemoveControllerQuery;
 use pontoon_api::states::ControllerRole;
 use pontoon_api::{Controller, ControllerTiming, ErrorCode, MembershipChanged, TransferLeader};
+use pontoon_core::State;
 use pontoon_core::command::RevokeMachine;
-use pontoon_core::{State, level};
 use pontoon_model::{CollectMap, ControllerId, ControllerName, MachineRole, MemoryBytes, SiteName};
 use pontoon_proto::{MeasuredReply, MembershipRequest};
 use tokio::time::{Instant, sleep};
@@ -40,17 +40,17 @@ pub(crate) async fn rows(api: &Api, state: &State) -> Vec<Controller> {
     let members = api.consensus.members();
     let (mut answers, mut timings) = tokio::join!(ask_all(api), measure_all_others(api));
     let own = inspect(&api.consensus, &api.store, &api.data_dir, api.voter).await;
-    let own = PeerStatus { version: own.version.clone(), details: Some(own), clock_offset: Some(0) };
+    let own = PeerStatus { details: own, clock_offset: 0 };
     answers.insert(api.consensus.id(), own);
     timings.insert(api.consensus.id(), api.consensus.timing().into());
     let leader = members.iter().find(|member| member.role == "leader").map(|member| member.id);
-    let end = leader.and_then(|leader| answers.get(&leader)?.details.as_ref().map(|details| details.last));
+    let end = leader.and_then(|leader| Some(answers.get(&leader)?.details.last));
     let mut rows: Vec<Controller> = state
         .controllers()
         .map(|row| {
             let member = members.iter().find(|member| member.id == row.id);
             let answer = answers.get(&row.id);
-            let details = answer.and_then(|answer| answer.details.as_ref());
+            let details = answer.map(|answer| &answer.details);
             Controller {
                 id: row.id.to_string(),
                 name: row.name.to_string(),
@@ -60,13 +60,13 @@ pub(crate) async fn rows(api: &Api, state: &State) -> Vec<Controller> {
                 rest: row.rest.to_string(),
                 matched: member.and_then(|member| member.matched),
                 reachable: answer.is_some(),
-                version: answer.map(|answer| answer.version.clone()),
+                version: details.map(|details| details.version.clone()),
                 term: details.map(|details| details.term),
                 applied: details.map(|details| details.applied),
                 lag: details.and_then(|details| Some(end?.saturating_sub(details.applied))),
                 free_disk: details.map(|details| MemoryBytes(details.free_disk)),
                 feature_level: details.map(|details| details.feature_level),
-                clock_offset_ms: answer.and_then(|answer| answer.clock_offset),
+                clock_offset_ms: answer.map(|answer| answer.clock_offset),
                 missing_blobs: details.map(|details| details.missing_blobs),
                 wants_vote: details.is_some_and(|details| details.wants_vote),
                 disk_full: details.is_some_and(|details| details.is_disk_full),
@@ -208,11 +208,8 @@ pub(crate) async fn promote(Context(api): Context<Api>, Path(name): Path<Control
 pub(crate) async fn demote(
     Context(api): Context<Api>,
     Path(name): Path<ControllerName>,
-    Snapshot(state): Snapshot,
+    _: crate::rest::extract::CaughtUp,
 ) -> ApiResult<Response> {
-    if state.feature_level() < level::ODD_VOTERS {
-        return Err(ApiError::conflict(level::refusal("this", level::ODD_VOTERS)));
-    }
     let stay: Vec<ControllerId> = api
         .consensus
         .members()
@@ -247,7 +244,7 @@ async fn wait_for_blobs(api: &Api, these: &[ControllerId]) -> Option<String> {
         let (mut lacking, mut answered) = (Vec::new(), 0);
         for member in api.consensus.members().iter().filter(|member| these.contains(&member.id)) {
             let missing = match answers.get(&member.id) {
-                Some(answer) => answer.details.as_ref().map_or(0, |details| details.missing_blobs),
+                Some(answer) => answer.details.missing_blobs,
                 None if member.id == api.consensus.id() => {
                     inspect(&api.consensus, &api.store, &api.data_dir, api.voter).await.missing_blobs
                 }

@@ -13,7 +13,7 @@ use pontoon_kit::{Peer, rpc, tls::Caller};
 use pontoon_model::{BalancerName, ControllerName, Digest, HostName, MachineRole};
 use pontoon_proto::services::Enrolment;
 use pontoon_proto::{
-    Admitted, Contact, JoinReply, JoinRequest, RenewReply, RenewRequest, RevokedReply, RevokedRequest, legacy,
+    Admitted, Contact, JoinReply, JoinRequest, RenewReply, RenewRequest, RevokedReply, RevokedRequest, headers,
 };
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -122,7 +122,7 @@ impl Enrolment for EnrolmentService {
         let mut response = Response::new(RevokedReply { keys });
         let from = rpc::anybody(&request).and_then(Caller::address);
         if let Some(from) = from.and_then(|from| MetadataValue::try_from(from.to_canonical().to_string()).ok()) {
-            response.metadata_mut().insert(legacy::SEEN_AT, from);
+            response.metadata_mut().insert(headers::SEEN_AT, from);
         }
         Ok(response)
     }

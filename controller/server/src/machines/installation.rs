@@ -49,9 +49,9 @@ pub(crate) async fn keep(Context(api): Context<Api>, Path(host): Path<HostName>)
 async fn ask(api: &Api, host: &HostName, step: UpgradeStep, body: Body) -> ApiResult<Json<Installation>> {
     let row = api.cluster.feed.look(|state| state.host(host).cloned());
     let row = row.ok_or_else(|| ApiError::not_found(format!("there is no host {host}; see `pontoon host list`")))?;
-    if !(row.has_level_6() && row.facts.privileged) {
+    if !row.facts.privileged {
         return Err(ApiError::conflict(format!(
-            "{host} can only be upgraded over SSH: its agent or the cluster is below feature level 6, or it has no Docker"
+            "{host} can only be upgraded over SSH: its agent does not run as root, or has no Docker"
         )));
     }
     let parts =

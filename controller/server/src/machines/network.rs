@@ -1,6 +1,6 @@
 //! Who reaches whom, put together from what the relays of all controllers know: `GET /v1/network`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::extract::State as Context;
@@ -21,7 +21,6 @@ pub(crate) struct Graph {
     presences: BTreeMap<Machine, Presence>,
     /// By controller that has answered: the machines that dial it, with their round trips.
     dialled_by: BTreeMap<String, BTreeMap<Machine, Option<Duration>>>,
-    pub(crate) released_balancers: BTreeSet<String>,
 }
 
 pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Network> {
@@ -32,12 +31,12 @@ impl Graph {
     /// Asks all controllers, which takes a second if one does not answer.
     pub(crate) async fn gather(api: &Api) -> Self {
         let others = network_all(api.consensus.id(), &api.members.peers.others()).await;
-        Self::new(others.into_iter().chain([api.network.reply(api.connected.released_balancers())]))
+        Self::new(others.into_iter().chain([api.network.reply()]))
     }
 
     pub(crate) fn new(replies: impl IntoIterator<Item = NetworkReply>) -> Self {
         let mut graph = Self::default();
-        for NetworkReply { controller, machines, released_balancers } in replies {
+        for NetworkReply { controller, machines, .. } in replies {
             let dialled_by = graph.dialled_by.entry(controller).or_default();
             for machine in machines {
                 let key = (machine.role, machine.name);
@@ -47,7 +46,6 @@ impl Graph {
                     graph.presences.insert(key, machine.presence);
                 }
             }
-            graph.released_balancers.extend(released_balancers);
         }
         graph
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
-use pontoon_api::machines::early_raise;
 use pontoon_api::states::{ControllerRole, Role};
 use pontoon_api::{Changed, Controller, RunningVersion, Upgrade};
 use pontoon_core::{Reply, State, level};
@@ -143,7 +142,6 @@ fn warnings(state: &State, controllers: &[Controller]) -> Vec<String> {
             false => format!("{stays} is held back by {}, and {}", names.join(", "), level::WHEN_IT_RISES),
         });
     }
-    found.extend(early_raise::warning(state.feature_level()));
     let silent = state.hosts_that_belong().filter(|host| host.state != HostState::Up);
     found.extend(silent.map(|host| {
         format!("host {} in {} sends no heartbeats: its agent cannot be upgraded now", host.name, host.site)

@@ -31,7 +31,7 @@ impl LeaderTask for VoterKeeper {
             }
             let mut ready = Vec::new();
             for (learner, result) in learners.iter().zip(inspect_all(self.0.consensus.id(), &learners).await) {
-                let details = result.answer.and_then(|answer| answer.details);
+                let details = result.answer.map(|answer| answer.details);
                 if details.is_some_and(|details| details.wants_vote && details.missing_blobs == 0) {
                     ready.push(learner.name());
                 }

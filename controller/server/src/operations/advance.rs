@@ -5,7 +5,7 @@ use std::time::Duration;
 use pontoon_api::data::services::ChangeLinks;
 use pontoon_core::command::{Advance, AdvanceOperation, StepCommand};
 use pontoon_core::data::{volume_replica, wal_archive};
-use pontoon_core::operations::{Next, next, storable};
+use pontoon_core::operations::{Next, next};
 use pontoon_core::{PlanInput, State};
 use pontoon_kit::shell::quoted;
 use pontoon_model::operations::{Cause, Kind, Operation, Script, Step, Stop};
@@ -47,7 +47,7 @@ impl Operator {
 
     pub(super) async fn fail(&self, operation: &Operation, cause: Cause, reason: &str) -> ApiResult<()> {
         let stop = Stop::because(cause, &reason[..reason.floor_char_boundary(MAX_REASON)]);
-        self.propose(operation, Advance::Stop(storable(&self.api.cluster.feed.snapshot(), stop))).await
+        self.propose(operation, Advance::Stop(stop)).await
     }
 
     async fn take(&self, state: &State, operation: &Operation, next: Next) -> ApiResult<()> {
@@ -64,7 +64,7 @@ impl Operator {
         if operation.plan.kind == Kind::UpdateImage
             && let Some(stop) = unkept::stop(state, operation, &advance, &unkept_files(&self.api, state).await)
         {
-            return self.propose(operation, Advance::Stop(storable(state, stop))).await;
+            return self.propose(operation, Advance::Stop(stop)).await;
         }
         self.propose(operation, advance).await
     }

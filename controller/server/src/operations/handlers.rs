@@ -62,7 +62,7 @@ pub(crate) async fn cancel(
 }
 
 pub(crate) async fn start_rescue(Context(api): Context<Api>, caller: Caller, key: Key) -> ApiResult<Applied<Changed>> {
-    let state = api.cluster.state_for_operation().await?;
+    let state = api.cluster.state_to_seal_by().await?;
     if state.rescue().is_none() {
         return Err(ApiError::conflict(
             "`pontoon rescue` has not made this cluster; to restore data here, see `pontoon volume restore`",

@@ -5,7 +5,6 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use axum::extract::State as Context;
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::projects::{CloneProject, ClonedProject};
 use pontoon_core::State;
 use pontoon_core::command::{CreateProject, ProjectCopy};
@@ -53,8 +52,7 @@ async fn start(
     CloneProject { to, with_data, .. }: &CloneProject,
 ) -> ApiResult<Applied<ClonedProject>> {
     caller.check_admin("")?;
-    let key = key.raising(EarlyRaise::CloneProject);
-    let state = cluster.state_for(key).await?;
+    let state = cluster.state_to_seal_by().await?;
     let mut cloned = plan(&state, of, to, *with_data)?;
     let mut apps = BTreeMap::new();
     for (old, new) in &cloned.apps {

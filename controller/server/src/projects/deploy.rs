@@ -6,10 +6,9 @@ use std::io::BufWriter;
 use pontoon_api::Changed;
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::data::services::CreateService;
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::projects::{PlannedService, ProjectPlan};
 use pontoon_core::operations::steps;
-use pontoon_core::{State, command, level};
+use pontoon_core::{State, command};
 use pontoon_model::accounts::Role;
 use pontoon_model::{BlobRef, Domain, ServiceSettings, TemplateOrigin};
 use pontoon_source::compose::{Postgres, Project, Service, Upload, Values};
@@ -27,7 +26,6 @@ use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::Key;
-use crate::rest::operation::as_operation;
 use crate::rest::worker::on_worker;
 use crate::rest::{Api, Cluster};
 use crate::traffic::domain_rights;
@@ -67,9 +65,8 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
     let (wanted, sources, files) = pack(api, wanted).await?;
     let newest = api.cluster.newest_state().await?;
     let new_database = wanted.postgres.as_ref().filter(|postgres| newest.project_of(&postgres.app).is_none());
-    let raise = if new_database.is_some() { EarlyRaise::ReplicatedTemplate } else { EarlyRaise::DeployCompose };
-    let key = Key::none().sent_by(caller).raising(raise);
-    let state = api.cluster.state_for(key).await?;
+    let key = Key::none().sent_by(caller);
+    let state = api.cluster.state_to_seal_by().await?;
     let plan = Plan::new(&api.cluster, &state, &wanted, &sources)?;
     let mut body = describe(&state, &wanted, &plan);
     body.notes.extend(plan::notes_of_walls(&state, &wanted, &sources));
@@ -109,11 +106,8 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
         check_scopes(caller, now, &wanted.project)?;
         let deploy = deploy_command(&api.cluster, caller, &now.after(&first)?, &wanted, &sources, &plan)?;
         let operation = steps::deploy_project(&wanted.project.name, caller.as_author());
-        if first.is_empty() {
-            return Ok(as_operation(now, operation, deploy.into()));
-        }
         let commands = first.iter().cloned().chain([deploy.into()]).collect();
-        Ok(command::StartOperation { plan: operation, commands: Some(commands) }.into())
+        Ok(command::StartOperation { plan: operation, commands: Some(commands) })
     };
     let Applied { index, body: changed } = api.cluster.propose_sealed(key, command).await?.into();
     let (deploy, Changed { operation, .. }) = (Some(api.cluster.id_of_first_step(&changed).await?), changed);
@@ -167,13 +161,6 @@ fn check_scopes(caller: &Caller, state: &State, project: &Project) -> ApiResult<
         if caller.is_of_projects() && state.app(app).is_some_and(|app| app.project.is_none()) {
             caller.check_admin(&format!(", as it moves {app} into {}", project.name))?;
         }
-    }
-    // Below that level, its group would get the snapshots that are kept under one of these names.
-    let is_new = state.project(&project.name).is_none_or(|known| known.group.is_none());
-    let may_inherit = is_new && caller.is_of_projects() && state.feature_level() < level::WALLS;
-    let names = pontoon_core::placement::groups::names_for(state, &project.name);
-    for name in names.filter(|name| may_inherit && state.app(name).is_none()) {
-        check_name(state, caller, &name)?;
     }
     Ok(())
 }

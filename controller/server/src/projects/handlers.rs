@@ -7,7 +7,7 @@ use pontoon_api::Changed;
 use pontoon_api::apps::Lock;
 use pontoon_api::projects::{ChangeProject, NamedProject, Project, ProjectChanged};
 use pontoon_api::query::DestroyProjectQuery;
-use pontoon_core::{State, check_env_value, command, level};
+use pontoon_core::{State, check_env_value, command};
 use pontoon_model::accounts::Role;
 use pontoon_model::{self as model, ProjectName};
 
@@ -64,7 +64,6 @@ pub(crate) async fn change(
         caller.check_admin("")?;
     }
     body.set.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
-    cluster.require_level(level::PROJECTS, "a project").await?;
     let change = |state: &State| {
         caller.check_project(state, &name)?;
         if body.set.is_empty() && body.grant.is_empty() {
@@ -112,7 +111,6 @@ pub(crate) async fn create(
     key: Key,
     Json(NamedProject { project }): Json<NamedProject>,
 ) -> ApiResult<Applied<Changed>> {
-    api.cluster.require_level(level::PROJECTS, "a project").await?;
     api.cluster.change(key, command::CreateProject { project, copy: None }).await
 }
 
@@ -124,7 +122,6 @@ pub(crate) async fn lock(
     Json(Lock { locked }): Json<Lock>,
 ) -> ApiResult<Applied<Changed>> {
     caller.check_role(&project, Role::Admin)?;
-    cluster.require_level(level::RULES, "the lock of a project").await?;
     cluster.change(key, command::ChangeProject::lock(project, locked)).await
 }
 
@@ -173,6 +170,5 @@ pub(crate) async fn destroy(
             "the apps of {project} are destroyed one by one, with `pontoon app remove`"
         )));
     }
-    api.cluster.require_level(level::PROJECTS, "a project").await?;
     api.cluster.change(key, command::DestroyProject { project, volumes }).await
 }

@@ -20,16 +20,12 @@ pub(crate) async fn set(
     Path(project): Path<ProjectName>,
     Json(ProjectNetwork { allowed }): Json<ProjectNetwork>,
 ) -> ApiResult<Applied<ProjectChanged>> {
-    cluster.require_level(level::WALLS, "closing a project's network").await?;
     let before = cluster.newest_state().await?;
     let applied = cluster.change(key, SetProjectNetwork { project: project.clone(), allowed }).await?;
     with_restarts(&cluster, &before, &project, applied).await
 }
 
 pub(crate) fn problems(state: &State) -> Vec<Problem> {
-    if state.feature_level() < level::WALLS {
-        return Vec::new();
-    }
     let all = state.projects().map(|row| row.name.clone()).chain([ProjectName::of_other_apps()]);
     let in_use = all.filter(|name| state.apps_in(name).next().is_some());
     in_use.filter_map(|name| problem(state, &name)).collect()

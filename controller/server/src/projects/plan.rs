@@ -36,7 +36,7 @@ impl Plan {
             check_app(state, &wanted.project, service, &source.detected)?;
             check_renamed(state, wanted, service)?;
             let within = |error: ApiError| error.within(&service.name);
-            let mut change = change_of(cluster, state, wanted, service, source).map_err(within)?;
+            let change = change_of(cluster, state, wanted, service, source).map_err(within)?;
             let overrides = seal_overrides(cluster, state, service).map_err(within)?;
             let mut own = difference::find(state, service, &change, overrides.as_ref());
             if own.is_empty() {
@@ -52,15 +52,9 @@ impl Plan {
             let mut action = ServiceAction::Keep;
             if !own.is_empty() {
                 let mut build = build(service, source, wanted.pulls);
-                if state.feature_level() >= level::RELEASE_OVERRIDES {
-                    build.settings.overrides = overrides;
-                } else if let Some(overrides) = overrides {
-                    change.env.insert(Overrides::VARIABLE.to_owned(), overrides);
-                    change.deployed.variables.insert(Overrides::VARIABLE.to_owned());
-                }
-                let keeps_image = !wanted.pulls
-                    && state.feature_level() >= level::RECONFIGURED_SERVICES
-                    && !own.iter().any(|difference| difference.needs_build(&build.settings));
+                build.settings.overrides = overrides;
+                let keeps_image =
+                    !wanted.pulls && !own.iter().any(|difference| difference.needs_build(&build.settings));
                 let both = Box::new((build, change));
                 action = if keeps_image { ServiceAction::Reconfigure(both) } else { ServiceAction::Deploy(both) };
             }
@@ -224,7 +218,7 @@ pub(super) fn missing_grants(state: &State, project: &Project) -> Vec<String> {
 pub(super) fn notes_of_walls(state: &State, wanted: &Wanted, sources: &[Source]) -> Vec<String> {
     let (project, mut notes) = (&wanted.project.name, Vec::new());
     let known = state.project(project);
-    let is_closed = known.map_or(state.feature_level() >= level::WALLS, |known| known.network == Some(BTreeSet::new()));
+    let is_closed = known.is_none_or(|known| known.network == Some(BTreeSet::new()));
     for (service, source) in wanted.project.services.iter().zip(sources) {
         let (name, container) = (&service.name, &source.detected.settings.container);
         if container.has_no_memory_limit && known.is_some_and(|known| known.quota.memory.is_some()) {

@@ -10,7 +10,7 @@ use pontoon_api::projects::{
     DeployTemplate, FoundTemplates, ProjectPlan, PutTemplateSource, TemplateDetails, TemplateSource,
 };
 use pontoon_api::query::TemplateQuery;
-use pontoon_core::{State, check_env_value, command, level};
+use pontoon_core::{State, check_env_value, command};
 use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
 use pontoon_model::{Domain, ProjectName, TemplateOrigin};
@@ -52,7 +52,6 @@ pub(crate) async fn put_source(
     Json(PutTemplateSource { url }): Json<PutTemplateSource>,
 ) -> ApiResult<Applied<Changed>> {
     check_name("source", &name)?;
-    api.cluster.require_level(level::PROJECTS, "a template").await?;
     let _permit = permit(&api)?;
     catalogues::read(&downloads, &name, &url).await?;
     api.cluster.change(key, command::SetTemplateSource { name, url: Some(catalogues::url_of(&url)?.into()) }).await
@@ -70,7 +69,6 @@ pub(crate) async fn remove_source(
              configuration turns them off"
         )));
     }
-    cluster.require_level(level::PROJECTS, "a template").await?;
     cluster.change(key, command::SetTemplateSource { name, url: None }).await
 }
 
@@ -121,7 +119,6 @@ pub(crate) async fn deploy(
 ) -> ApiResult<Applied<ProjectPlan>> {
     caller.check_role(&name, Role::Admin)?;
     body.set.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
-    api.cluster.require_level(level::PROJECTS, "a template").await?;
     let (_permit, state) = (permit(&api)?, api.cluster.state_to_seal_by().await?);
     let origin = origin(&state, &name, &body)?;
     let (_, definition) = catalogues::find(&sources.downloads, &state, &body.source, &body.template).await?;

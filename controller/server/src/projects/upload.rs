@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use axum::body::Body;
 use axum::extract::State as Context;
 use http::HeaderMap;
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::projects::ProjectPlan;
 use pontoon_api::query::DeployProjectQuery;
 use pontoon_core::State;
@@ -24,7 +23,7 @@ use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Key, Path, Query};
+use crate::rest::extract::{Path, Query};
 use crate::rest::worker::on_worker;
 
 pub(crate) async fn deploy(
@@ -58,7 +57,7 @@ pub(crate) async fn deploy_upload(
     pull: bool,
     dry_run: bool,
 ) -> ApiResult<Applied<ProjectPlan>> {
-    let state = api.cluster.state_for(Key::none().raising(EarlyRaise::DeployCompose)).await?;
+    let state = api.cluster.state_to_seal_by().await?;
     caller.check_project_if_any(&state, &name)?;
     check_no_template(&state, &name)?;
     let mut variables = variables(&api.cluster, &state, &name)?;

@@ -30,10 +30,9 @@ pub(super) fn check(state: &State, request: &Request, from: IpAddr) -> ApiResult
 }
 
 /// For a new list, also that of an app.
-pub(crate) async fn check_new(cluster: &super::Cluster, list: &[AddressRange]) -> ApiResult<()> {
+pub(crate) fn check_new(list: &[AddressRange]) -> ApiResult<()> {
     match list.len() {
-        0 => Ok(()),
-        1..=AddressRange::MOST => cluster.require_level(pontoon_core::level::WALLS, "an allowlist").await,
+        0..=AddressRange::MOST => Ok(()),
         _ => Err(ApiError::invalid(format!(
             "an allowlist has at most {} entries; use wider networks",
             AddressRange::MOST

@@ -43,10 +43,6 @@ impl Cluster {
 
     /// Proposes commands in one log entry. Each is applied or rejected on its own.
     pub(crate) async fn propose_all(&self, key: Key, commands: Vec<Command>) -> ApiResult<(Vec<Outcome>, u64)> {
-        if self.feed.look(State::feature_level) < pontoon_core::level::RULES {
-            let state = self.feed.snapshot();
-            commands.iter().try_for_each(|command| state.check_rules_before_proposing(command))?;
-        }
         let stamp = |(n, command)| {
             let key = key.of_item(n).unwrap_or_else(|| self.proposer.fresh_key());
             KeyedCommand { key, command }
@@ -59,15 +55,8 @@ impl Cluster {
         let added = stamped.len();
         stamped.extend((0..).zip(commands).map(stamp));
         if let Some(copy) = &self.copy {
-            let level = key.raise.map_or(0, |raise| raise.needed_level());
-            let (mut outcomes, index) = copy.apply(stamped, level, self.feed.now());
+            let (mut outcomes, index) = copy.apply(stamped, self.feed.now());
             return Ok((outcomes.split_off(added), index));
-        }
-        if let Some(raise) = key.raise
-            && self.feed.look(State::feature_level) < raise.needed_level()
-        {
-            // Boxed because it is rare, and would make the future of every change larger.
-            Box::pin(self.raise_for(raise, &stamped)).await?;
         }
         let (mut outcomes, index) = self.proposer.propose_stamped(stamped).await?;
         outcomes.drain(..added);

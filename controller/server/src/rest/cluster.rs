@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use pontoon_consensus::{Consensus, Levels, Peers, Proposer, ReadError, Reads, StateFeed};
+use pontoon_consensus::{Consensus, Peers, Proposer, ReadError, Reads, StateFeed};
 use pontoon_core::State;
 use pontoon_model::ControllerId;
 
@@ -22,7 +22,6 @@ pub struct ClusterParts {
     pub reads: Reads,
     /// Encrypts secrets that are set, and decrypts those that are shown.
     pub sealing: SealingKeys,
-    pub(super) levels: Levels,
     pub(super) own: ControllerId,
     pub(super) peers: Peers,
     pub(super) connected: ConnectedMachines,
@@ -37,7 +36,6 @@ impl Cluster {
             proposer: consensus.proposer(),
             reads: consensus.reads(),
             sealing,
-            levels: consensus.levels().clone(),
             own: consensus.id(),
             peers: consensus.peers(),
             connected,

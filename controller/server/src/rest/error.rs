@@ -200,7 +200,6 @@ impl From<TerminalError> for ApiError {
     fn from(error: TerminalError) -> Self {
         match error {
             TerminalError::NotConnected { .. } | TerminalError::Silent { .. } => Self::unavailable(error.to_string()),
-            TerminalError::OldAgent { .. } | TerminalError::OldController { .. } => Self::conflict(error.to_string()),
         }
     }
 }

@@ -16,7 +16,6 @@ use super::caller::{Caller, missing_caller};
 use super::error::ApiResult;
 use super::extract::{discard_body, fingerprint, read_all};
 use super::index_header::INDEX_HEADER;
-use super::levels::reporting_raise;
 use super::{Api, controllers_header};
 use crate::audit::ChangeRequest;
 use crate::audit::sentence::{Deed, endpoint_named};
@@ -138,10 +137,9 @@ where
                     false => Ok(()),
                 });
             let mut answer = match allowed.and_then(|()| permit()) {
-                Ok(_permit) if !self.changes => (self.handler)(request, state).await,
-                Ok(_permit) if self.is_upload => reporting_raise((self.handler)(request, state)).await,
+                Ok(_permit) if !self.changes || self.is_upload => (self.handler)(request, state).await,
                 Ok(_permit) => match read_ahead(request, &caller, deed.as_mut()).await {
-                    Ok(request) => reporting_raise((self.handler)(request, state)).await,
+                    Ok(request) => (self.handler)(request, state).await,
                     Err(refusal) => refusal.into_response(),
                 },
                 Err(refusal) => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pontoon_api::Changed;
 use pontoon_core::command::{StartOperation, StepCommand};
-use pontoon_core::{Command, Reply, State, level};
+use pontoon_core::{Reply, State};
 use pontoon_model::OperationId;
 use pontoon_model::operations::{Operation, Outcome, Plan, Stop};
 
@@ -18,12 +18,6 @@ use super::extract::{Key, state_at};
 pub(crate) type Started = Applied<Arc<Operation>>;
 
 impl Cluster {
-    /// A state to plan an operation on, and to seal its values by.
-    pub(crate) async fn state_for_operation(&self) -> ApiResult<Arc<State>> {
-        self.require_level(level::OPERATIONS, "this change").await?;
-        self.state_to_seal_by().await
-    }
-
     /// `commands` begin its first step, and are applied with its start or not at all.
     pub(crate) async fn start_operation(
         &self,
@@ -55,15 +49,6 @@ impl Cluster {
             Some(Stop::Cancelled) => format!("{id} was cancelled"),
         };
         Err(ApiError::conflict(Vec::from_iter([reason].into_iter().chain(left)).join(". ")))
-    }
-}
-
-/// For the commands that released versions have, too. While a cluster is being upgraded, they are proposed as they are.
-pub(crate) fn as_operation(state: &State, plan: Plan, command: StepCommand) -> Command {
-    if state.feature_level() >= level::OPERATIONS {
-        StartOperation { plan, commands: Some(vec![command]) }.into()
-    } else {
-        command.into_command()
     }
 }
 

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_core::{Command, Reply, State, level};
+use pontoon_core::{Command, Reply, State};
 use tokio::time::timeout;
 
 use super::Cluster;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Key, state_at};
-use crate::sealing::{SealError, WithToken};
+use crate::sealing::SealError;
 
 /// How long to wait for a new cluster's first sealing key. It takes a second or two: an election, the feature level,
 /// and a round trip to all controllers.
@@ -28,7 +28,7 @@ impl Cluster {
         let mut tries = 0;
         loop {
             tries += 1;
-            let state = self.state_for(key).await?;
+            let state = self.state_to_seal_by().await?;
             match self.propose(key, make(&state)?).await {
                 // The key was replaced meanwhile. Not tried again with an idempotency key, which would get the same
                 // answer.
@@ -38,16 +38,7 @@ impl Cluster {
         }
     }
 
-    /// The text to seal for `value`. Refuses a token while a member could not read it.
-    pub(crate) async fn text_to_seal(&self, value: &WithToken) -> ApiResult<String> {
-        if value.token.is_some() {
-            self.require_level(level::TOKENS_WITH_SECRETS, "storing a token").await?;
-        }
-        Ok(value.to_text())
-    }
-
-    /// A state with every change that was acknowledged before, and with the key to seal with. There is no key while
-    /// members of an older version could not read sealed values; then values stay plain until all can.
+    /// A state with every change that was acknowledged before, and with the key to seal with.
     pub(crate) async fn state_to_seal_by(&self) -> ApiResult<Arc<State>> {
         let index = self.read_index().await?;
         let state = state_at(&self.feed, index).await?;
@@ -59,7 +50,6 @@ impl Cluster {
         let state = self.feed.snapshot();
         match has_key {
             Ok(Ok(_)) => Ok(state),
-            Ok(Err(_)) | Err(_) if state.feature_level() < level::SEALING => Ok(state),
             Ok(Err(_)) | Err(_) => Err(ApiError::unavailable(
                 "the cluster has no sealing key yet, which a majority of the controllers must store; see the leader's log for the reason. \
                  Nothing was changed",

@@ -52,7 +52,8 @@ impl Rest {
 
     /// Answers a request of the client `from`.
     pub async fn answer(&self, request: Request<Body>, from: IpAddr) -> Response {
-        if let Err(refusal) = self.api.cluster.feed.look(|state| super::allowlist::check(state, &request, from)) {
+        let admitted = self.api.cluster.feed.look(|state| super::allowlist::check(state, &request, from));
+        if let Err(refusal) = admitted.and_then(|()| super::levels::check_client(request.headers())) {
             return Box::pin(refuse(request, refusal)).await;
         }
         if git_client::is_of_git(request.uri().path()) {

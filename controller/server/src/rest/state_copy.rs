@@ -28,9 +28,9 @@ impl StateCopy {
         StateFeed::of(self.0.subscribe())
     }
 
-    /// Applies them as one entry, at `level` or above. Returns their outcomes and its index.
-    pub(super) fn apply(&self, mut commands: Vec<KeyedCommand>, level: u32, time: Timestamp) -> (Vec<Outcome>, u64) {
-        let mut state = self.get().at_level(level);
+    /// Applies them as one entry. Returns their outcomes and its index.
+    pub(super) fn apply(&self, mut commands: Vec<KeyedCommand>, time: Timestamp) -> (Vec<Outcome>, u64) {
+        let mut state = State::clone(&self.get());
         let index = state.index() + 1;
         // Keys that were born at the real index would expire in a long dry run.
         for (number, command) in (0..).zip(&mut commands) {

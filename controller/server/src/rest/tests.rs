@@ -1,7 +1,7 @@
 //! Tests what all endpoints have in common: errors, retries, consistency levels and overload.
 
-mod levels;
 mod serving;
+mod versions;
 
 use axum::body::Body;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};

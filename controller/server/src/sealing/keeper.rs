@@ -111,7 +111,7 @@ impl SealingKeeper {
             progress.followed = referenced.filter(|_| missing.is_empty());
         }
         let state = self.feed.snapshot();
-        if self.leadership.borrow().leading && state.feature_level() >= level::SEALING {
+        if self.leadership.borrow().leading && state.feature_level() >= level::OLDEST {
             if is_due(trust) {
                 self.adopt(trust).await?;
             } else if let Some(newest) = trust.sealing_key().map(|key| key.id).filter(|id| self.keys.holds(*id)) {

@@ -26,7 +26,7 @@ fn apply(state: &mut State, command: impl Into<Command>) {
 /// A state in which these keys were adopted in this order.
 fn state_with_keys(ids: &[SealingKeyId]) -> State {
     let mut state = State::default();
-    (2..=pontoon_core::level::SEALING).for_each(|to| apply(&mut state, RaiseFeatureLevel { to }));
+    (2..=pontoon_core::level::OLDEST).for_each(|to| apply(&mut state, RaiseFeatureLevel { to }));
     let mut follows = None;
     for id in ids {
         apply(&mut state, AdoptSealingKey { follows, id: *id });

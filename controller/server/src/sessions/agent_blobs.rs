@@ -8,7 +8,7 @@ use std::pin::Pin;
 use futures_util::Stream;
 use pontoon_core::{State, view};
 use pontoon_model::{Digest, Host, HostName, HostState, ReleaseReason, Servo};
-use pontoon_proto::legacy::{FOR_HOST, NEIGHBOURS};
+use pontoon_proto::headers::{FOR_HOST, NEIGHBOURS};
 use pontoon_proto::{BlobPart, BlobStored};
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;

@@ -5,26 +5,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
-use pontoon_consensus::{Health, Leadership, Proposer, Reads, StateFeed};
+use pontoon_consensus::{Health, Leadership, Levels, Proposer, Reads, StateFeed};
 use pontoon_core::view::{self, internal_names};
 use pontoon_core::{KeyedCommand, State, command, level};
 use pontoon_kit::{CancellationToken, Peer, Role, next_tick, rpc};
-use pontoon_model::{BuildFacts, HostName, MachineRole, Place, RuntimeKind, wire};
+use pontoon_model::{HostName, MachineRole, Place, RuntimeKind, wire};
 use pontoon_proto::services::Agents;
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, AppList, BalancerSources, BlobPart, BlobRequest, BlobStored, LogChunk,
-    LogPushed, TerminalPart, TunnelAnswer, TunnelPart, legacy, session,
+    LogPushed, TerminalPart, TunnelAnswer, TunnelPart, session,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::agent_blobs::{self, BlobAccess};
 use super::clones::Newcomer;
 use super::directory::Outbox;
-use super::known::{self, Capabilities};
+use super::known;
 use super::reports::PendingReports;
 use super::runtimes::{self, RuntimesFeed};
 use super::usage::UsageReports;
@@ -53,6 +52,7 @@ pub struct AgentsService {
     pub balancer_sources: BalancerSourcesFeed,
     pub runtimes: RuntimesFeed,
     pub proposer: Proposer,
+    pub levels: Levels,
     pub leadership: watch::Receiver<Leadership>,
     pub health: Health,
     pub directory: AgentDirectory,
@@ -85,12 +85,12 @@ impl Agents for AgentsService {
     async fn session(&self, request: Request<Streaming<AgentMessage>>) -> RpcResult<Self::SessionStream> {
         let peer = rpc::caller(&request, Role::Agent)?;
         let trust_updates = TrustUpdates::new(MachineRole::Agent, &peer.id, key_of(&request));
-        let level = session::level_of(request.metadata());
+        let level = super::level_of(&self.levels, "host", &peer, request.metadata())?;
         let (outbox, receiver) = mpsc::channel(OUTBOX_CAPACITY);
         let service = self.clone();
         pontoon_kit::spawn(async move {
             let ended = tokio::select! {
-                ended = service.serve(&peer, trust_updates, request, &outbox) => ended,
+                ended = service.serve(&peer, trust_updates, (request, level), &outbox) => ended,
                 () = service.shutdown.cancelled() => Err(Status::unavailable("this controller is stopping")),
             };
             if let Err(status) = ended {
@@ -99,9 +99,7 @@ impl Agents for AgentsService {
                 let _ = outbox.try_send(Err(status));
             }
         });
-        let mut response = session::response(receiver, level);
-        response.metadata_mut().insert(legacy::READS, MetadataValue::from_static(legacy::OF_AGENTS));
-        Ok(response)
+        Ok(session::response(receiver, level))
     }
 
     async fn get_blob(&self, request: Request<BlobRequest>) -> RpcResult<Self::GetBlobStream> {
@@ -166,14 +164,13 @@ impl AgentsService {
         &self,
         peer: &Peer,
         trust_updates: TrustUpdates,
-        request: Request<Streaming<AgentMessage>>,
+        (request, level): (Request<Streaming<AgentMessage>>, u32),
         outbox: &Outbox,
     ) -> Result<(), Status> {
         let address = rpc::anybody(&request).and_then(|caller| caller.address()).map(|ip| ip.to_canonical());
-        let (headers, _, mut inbound) = request.into_parts();
-        let mut hello = read_hello(peer, &mut inbound).await?;
-        legacy::agent_hello_from_headers(&mut hello, &headers);
-        let capabilities = Capabilities { privileged: hello.facts.privileged, ..Capabilities::of(&headers) };
+        let mut inbound = request.into_inner();
+        let hello = read_hello(peer, &mut inbound).await?;
+        let is_privileged = hello.facts.privileged;
         let newcomer = Newcomer {
             host: &hello.host,
             incarnation: hello.incarnation,
@@ -186,9 +183,8 @@ impl AgentsService {
             admitted = self.admit(&newcomer) => admitted?,
             () = outbox.closed() => return Ok(()),
         }
-        let _connected =
-            self.connected.register(MachineRole::Agent, &peer.id, hello.version.clone(), session::level_of(&headers));
-        let guard = self.directory.register(hello.host.clone(), outbox.clone(), capabilities);
+        let _connected = self.connected.register(MachineRole::Agent, &peer.id, hello.version.clone());
+        let guard = self.directory.register(hello.host.clone(), outbox.clone(), is_privileged);
         let reports = Arc::new(PendingReports::default());
         let (open_ports, reported) = watch::channel(None);
         let (members, members_reported) = watch::channel(None);
@@ -203,20 +199,20 @@ impl AgentsService {
         }
         let takes_orders = !self.has_newer_orders(&hello).await?;
         // Read once: the feature level can rise while the registration is being committed.
-        let cluster_level = self.feed.look(State::feature_level);
+        let cluster_level = self.feed.look(State::feature_level).max(level::OLDEST);
         let index = self.register(&hello, cluster_level).await?;
         tracing::info!(host = %hello.host, site = %hello.site, incarnation = %hello.incarnation, "an agent is connected");
         let update = |state: &State, why: &Option<String>| sources::open_ports_update(state, &hello.host, why);
         tokio::select! {
             ended = receiving => ended,
             () = peering::keep_recorded(&self.feed, &self.proposer, members_reported, |state, reports| members::update(state, &hello, reports)) => Ok(()),
-            ended = self.push_balancer_sources(index, session::level_of(&headers), outbox), if capabilities.sources => ended,
+            ended = self.push_balancer_sources(index, level, outbox) => ended,
             () = peering::keep_recorded(&self.feed, &self.proposer, reported, update) => Ok(()),
-            ended = self.push_assignments(&hello, session::level_of(&headers), index, outbox), if takes_orders => ended,
-            ended = push_trust(self.feed.trust(), trust_updates, outbox, AgentDirective::Trust), if capabilities.trust => ended,
-            ended = self.push_internal(&hello.host, index, outbox), if capabilities.privileged && takes_orders => ended,
-            ended = self.push_controllers(outbox), if capabilities.controllers => ended,
-            ended = runtimes::push(self.runtimes.clone(), outbox), if session::level_of(&headers) >= runtimes::LEVEL => ended,
+            ended = self.push_assignments(&hello, level, index, outbox), if takes_orders => ended,
+            ended = push_trust(self.feed.trust(), trust_updates, outbox, AgentDirective::Trust) => ended,
+            ended = self.push_internal(&hello.host, index, outbox), if is_privileged && takes_orders => ended,
+            ended = self.push_controllers(outbox) => ended,
+            ended = runtimes::push(self.runtimes.clone(), outbox) => ended,
             ended = self.register_after_upgrades(&hello, cluster_level) => ended,
             ended = reports.commit_all(&hello, index, &self.proposer, &self.feed, &self.sealing) => Err(ended),
             () = guard.replaced.cancelled() => Err(Status::aborted(REPLACED)),
@@ -234,7 +230,7 @@ impl AgentsService {
         let place = Place::Host(hello.host.clone());
         let is_older = |state: &State| {
             let host = state.host(&hello.host).filter(|host| !host.is_shut_out());
-            state.feature_level() >= level::SERIALS && host.is_some_and(|host| host.generation < hello.generation)
+            host.is_some_and(|host| host.generation < hello.generation)
         };
         if self.feed.look(is_older) && is_older(&*self.newest_state().await?) {
             let noted = self.proposer.propose(command::NoteNewerPlace { place }.into()).await;
@@ -251,20 +247,19 @@ impl AgentsService {
     /// Registers the host with the facts that the cluster's level has; returns the log index at which the state has this start of the
     /// agent.
     async fn register(&self, hello: &AgentHello, cluster_level: u32) -> Result<u64, Status> {
-        let with_facts = cluster_level >= level::FACTS;
         let register = command::RegisterHost {
             name: hello.host.clone(),
             site: hello.site.clone(),
             incarnation: hello.incarnation,
             capacity: hello.capacity,
-            runtime: if hello.no_memory_limits && with_facts { RuntimeKind::UnlimitedDocker } else { hello.runtime },
+            runtime: if hello.no_memory_limits { RuntimeKind::UnlimitedDocker } else { hello.runtime },
         };
         let (host, incarnation) = (hello.host.clone(), hello.incarnation);
         let describe = command::DescribeHost { host, incarnation, facts: hello.facts.clone() };
         let describe = wire::downgrade(describe, cluster_level).map_err(internal_error)?;
         // In one entry, so that no servo is placed on the host before its architecture is known.
-        let commands = std::iter::once(register.into()).chain(with_facts.then(|| describe.into()));
-        let stamped = commands.map(|command| KeyedCommand { key: self.proposer.fresh_key(), command }).collect();
+        let commands = [register.into(), describe.into()];
+        let stamped = commands.map(|command| KeyedCommand { key: self.proposer.fresh_key(), command }).into();
         let refused = |why: String| Status::unavailable(format!("the host cannot be registered: {why}"));
         let proposed = timeout(SESSION_TIMEOUT, self.proposer.propose_stamped(stamped)).await;
         let (outcomes, index) = proposed
@@ -277,9 +272,9 @@ impl AgentsService {
     /// Registers the host again whenever the cluster reaches a level that has more facts about it.
     async fn register_after_upgrades(&self, hello: &AgentHello, mut registered_at: u32) -> Result<(), Status> {
         let mut feed = self.feed.clone();
-        while registered_at < wire::level_of(&AgentMessage::Hello(hello.clone())).max(level::FACTS) {
+        while registered_at < wire::level_of(&AgentMessage::Hello(hello.clone())) {
             let mut level = self.feed.look(State::feature_level);
-            while level <= registered_at.max(level::FACTS - 1) {
+            while level <= registered_at {
                 level = feed.changed().await.feature_level();
             }
             self.register(hello, level).await?;
@@ -303,15 +298,13 @@ impl AgentsService {
                     self.heartbeats.note_agent(&hello.host, hello.incarnation, heartbeat)
                 }
                 AgentMessage::Servos(changed) => reports.add_servos(changed).map_err(Status::resource_exhausted)?,
-                AgentMessage::Build(report) => {
-                    reports.add_build(report, BuildFacts::default()).map_err(Status::resource_exhausted)?
-                }
                 AgentMessage::BuildEnded { report, facts } => {
                     reports.add_build(report, facts).map_err(Status::resource_exhausted)?
                 }
                 AgentMessage::OpenPorts { why } => drop(open_ports.send_replace(Some(why))),
                 AgentMessage::Usage { usage } => self.usage.record(&hello.host, usage),
                 AgentMessage::Members(reports) => drop(members.send_replace(Some(reports))),
+                AgentMessage::Build(_) => return Err(Status::invalid_argument("a build's report without its facts")),
                 AgentMessage::Hello(_) => return Err(Status::invalid_argument("a second Hello in one session")),
             }
         }

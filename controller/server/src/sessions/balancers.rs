@@ -8,14 +8,13 @@ use pontoon_kit::{CancellationToken, Peer, Role, rpc};
 use pontoon_model::{AppName, BalancerName, EdgeTable, MachineRole, ProcessName, RouteTable, RouteVersion};
 use pontoon_proto::network::KnownHosts;
 use pontoon_proto::services::Balancers;
+use pontoon_proto::session;
 use pontoon_proto::{BalancerDirective, BalancerHello, BalancerMessage, SourceReport};
-use pontoon_proto::{legacy, session};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
-use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::known::{self, Capabilities};
+use super::known;
 use super::requests::RequestStats;
 use super::tails::{TailSource, Tails};
 use super::{
@@ -24,7 +23,7 @@ use super::{
 };
 use crate::sealing::SealingKeys;
 use crate::trust::TrustUpdates;
-use pontoon_consensus::{Leadership, Proposer, StateFeed};
+use pontoon_consensus::{Leadership, Levels, Proposer, StateFeed};
 
 type Outbox = mpsc::Sender<Result<BalancerDirective, Status>>;
 
@@ -39,6 +38,7 @@ pub struct BalancersService {
     /// Everything besides the routes: domains, settings of apps, certificates, keys.
     pub edge: TableFeed<EdgeTable>,
     pub proposer: Proposer,
+    pub levels: Levels,
     pub leadership: watch::Receiver<Leadership>,
     pub connected: ConnectedMachines,
     pub heartbeats: Heartbeats,
@@ -60,12 +60,12 @@ impl Balancers for BalancersService {
     ) -> Result<Response<Self::SessionStream>, Status> {
         let peer = rpc::caller(&request, Role::Balancer)?;
         let trust_updates = TrustUpdates::new(MachineRole::Balancer, &peer.id, key_of(&request));
-        let level = session::level_of(request.metadata());
+        let level = super::level_of(&self.levels, "balancer", &peer, request.metadata())?;
         let (outbox, receiver) = mpsc::channel(OUTBOX_CAPACITY);
         let service = self.clone();
         pontoon_kit::spawn(async move {
             let ended = tokio::select! {
-                ended = service.serve(&peer, trust_updates, request, &outbox) => ended,
+                ended = service.serve(&peer, trust_updates, (request, level), &outbox) => ended,
                 () = service.shutdown.cancelled() => Err(Status::unavailable("this controller is stopping")),
             };
             if let Err(status) = ended {
@@ -74,9 +74,7 @@ impl Balancers for BalancersService {
                 let _ = outbox.try_send(Err(status));
             }
         });
-        let mut response = session::response(receiver, level);
-        response.metadata_mut().insert(legacy::READS, MetadataValue::from_static(legacy::OF_BALANCERS));
-        Ok(response)
+        Ok(session::response(receiver, level))
     }
 }
 
@@ -85,26 +83,19 @@ impl BalancersService {
         &self,
         peer: &Peer,
         trust_updates: TrustUpdates,
-        request: Request<Streaming<BalancerMessage>>,
+        (request, level): (Request<Streaming<BalancerMessage>>, u32),
         outbox: &Outbox,
     ) -> Result<(), Status> {
-        let (headers, _, mut inbound) = request.into_parts();
-        let mut hello = read_hello(peer, &mut inbound).await?;
-        legacy::balancer_hello_from_headers(&mut hello, &headers);
-        let capabilities = Capabilities::of(&headers);
-        let level = session::level_of(&headers);
-        let _connected = self.connected.register(MachineRole::Balancer, &peer.id, hello.version.clone(), level);
+        let mut inbound = request.into_inner();
+        let hello = read_hello(peer, &mut inbound).await?;
+        let _connected = self.connected.register(MachineRole::Balancer, &peer.id, hello.version.clone());
         let index = self.register(&hello).await?;
         tracing::info!(balancer = %hello.name, site = %hello.site, have = %hello.have, "a balancer is connected");
-        let tail_source = capabilities.request_tails.then(|| self.tails.add_balancer(outbox));
-        if capabilities.edge {
-            self.heartbeats.note_edge_version(&hello.name, RouteVersion::default());
-        }
-        let (mut hosts, reads_hosts) = (self.hosts.clone(), level > pontoon_model::legacy::LEVEL);
-        if reads_hosts {
-            // Before the routes: without it, the first requests would cross sites in plain text.
-            send_hosts(&mut hosts, outbox).await?;
-        }
+        let tail_source = self.tails.add_balancer(outbox);
+        self.heartbeats.note_edge_version(&hello.name, RouteVersion::default());
+        let mut hosts = self.hosts.clone();
+        // Before the routes: without it, the first requests would cross sites in plain text.
+        send_hosts(&mut hosts, outbox).await?;
         let (sources, reported) = watch::channel(None);
         let update = |state: &State, report: &SourceReport| sources::balancer_update(state, &hello.name, report);
         let (_port, https_port) = watch::channel(Some(hello.https_port));
@@ -114,13 +105,13 @@ impl BalancersService {
         };
         let ended = tokio::select! {
             () = peering::keep_recorded(&self.feed, &self.proposer, https_port, note_port) => Ok(()),
-            ended = self.receive(&hello.name, &mut inbound, tail_source.as_ref(), &sources) => ended,
+            ended = self.receive(&hello.name, &mut inbound, &tail_source, &sources) => ended,
             () = peering::keep_recorded(&self.feed, &self.proposer, reported, update) => Ok(()),
-            ended = self.push_routes(&hello, (index, capabilities.pieces), outbox) => ended,
-            ended = self.push_edge((index, level, capabilities.access), outbox), if capabilities.edge => ended,
-            ended = push_trust(self.feed.trust(), trust_updates, outbox, BalancerDirective::Trust), if capabilities.trust => ended,
-            ended = self.push_controllers(outbox), if capabilities.controllers => ended,
-            ended = push_hosts(hosts, outbox), if reads_hosts => ended,
+            ended = self.push_routes(&hello, index, outbox) => ended,
+            ended = self.push_edge(index, level, outbox) => ended,
+            ended = push_trust(self.feed.trust(), trust_updates, outbox, BalancerDirective::Trust) => ended,
+            ended = self.push_controllers(outbox) => ended,
+            ended = push_hosts(hosts, outbox) => ended,
             () = peering::keep_peer(self.feed.clone(), self.proposer.clone(), &hello.name, hello.reach) => Ok(()),
             () = wait_until_leaderless(self.leadership.clone()) => {
                 // The session ends whether the balancer reads this or not.
@@ -147,18 +138,14 @@ impl BalancersService {
         &self,
         name: &BalancerName,
         inbound: &mut Streaming<BalancerMessage>,
-        tail_source: Option<&TailSource>,
+        tail_source: &TailSource,
         sources: &watch::Sender<Option<SourceReport>>,
     ) -> Result<(), Status> {
         while let Some(message) = inbound.message().await? {
             match message {
                 BalancerMessage::Ack(ack) => self.heartbeats.note_ack(name, ack),
                 BalancerMessage::Requests(report) => self.requests.record(&self.feed.snapshot(), name, report),
-                BalancerMessage::Tail(chunk) => {
-                    if let Some(source) = tail_source {
-                        source.forward(name, chunk);
-                    }
-                }
+                BalancerMessage::Tail(chunk) => tail_source.forward(name, chunk),
                 BalancerMessage::EdgeApplied(version) => self.heartbeats.note_edge_version(name, version),
                 BalancerMessage::Ports(reports) => {
                     self.heartbeats.note_ports(name, reports);
@@ -202,25 +189,20 @@ impl BalancersService {
     }
 
     /// Sends the route table, unless the balancer has it already, and then every change.
-    async fn push_routes(
-        &self,
-        hello: &BalancerHello,
-        (index, reads_pieces): (u64, bool),
-        outbox: &Outbox,
-    ) -> Result<(), Status> {
+    async fn push_routes(&self, hello: &BalancerHello, index: u64, outbox: &Outbox) -> Result<(), Status> {
         let mut tables = self.routes.subscribe();
         let stopping = || Status::unavailable("this controller is stopping");
         // The balancer may have its version from another controller, so first catch up with its registration.
         let known = self.feed.at(index).await.route_version();
         let mut current = tables.at_least(known).await.ok_or_else(stopping)?;
         if hello.have != current.version {
-            for directive in routes::full_table(&current, reads_pieces) {
+            for directive in routes::full_table(&current) {
                 send(outbox, directive).await?;
             }
         }
         loop {
             let next = tables.changed().await.ok_or_else(stopping)?;
-            for directive in routes::changes(&current, &next, reads_pieces) {
+            for directive in routes::changes(&current, &next) {
                 send(outbox, directive).await?;
             }
             current = next;
@@ -228,21 +210,13 @@ impl BalancersService {
     }
 
     /// Sends the edge table and then every change.
-    async fn push_edge(&self, (index, level, reads_access): (u64, u32, bool), outbox: &Outbox) -> Result<(), Status> {
+    async fn push_edge(&self, index: u64, level: u32, outbox: &Outbox) -> Result<(), Status> {
         let mut tables = self.edge.subscribe();
         let stopping = || Status::unavailable("this controller is stopping");
         // As for the routes, catch up first.
         let known = self.feed.at(index).await.edge().version();
         let readable = |table: Arc<EdgeTable>| {
-            let table =
-                if level >= pontoon_core::level::SAFE_DEFAULTS { table } else { edge::without_redirects(&table) };
-            let table = if level >= pontoon_core::level::WALLS { table } else { edge::without_allowlists(table) };
-            let table = if level >= pontoon_core::level::ZONE { table } else { edge::without_zone(&table) };
-            if level >= pontoon_core::level::ACCOUNTS {
-                table
-            } else {
-                Arc::new(edge::for_released(&table, reads_access))
-            }
+            if level >= pontoon_core::level::SAFE_DEFAULTS { table } else { edge::without_redirects(&table) }
         };
         let mut current = readable(tables.at_least(known).await.ok_or_else(stopping)?);
         for directive in edge::full_table(&current) {

@@ -7,7 +7,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use pontoon_core::command::NoteClone;
-use pontoon_core::level;
 use pontoon_model::{Digest, Host, HostName, HostState, Incarnation};
 use tokio::time::{Instant, timeout};
 use tonic::Status;
@@ -93,11 +92,9 @@ impl AgentsService {
 
     /// Records the clone for `status`. Agents recognize the refusal by its code.
     async fn refuse(&self, Newcomer { host, address, .. }: &Newcomer<'_>) -> Status {
-        if self.feed.look(|state| state.feature_level() >= level::CLONES) {
-            let noting = self.proposer.propose(NoteClone { host: (*host).clone(), address: *address }.into());
-            if !matches!(timeout(SESSION_TIMEOUT, noting).await, Ok(Ok(_))) {
-                tracing::warn!(%host, "cannot record the clone of this host; retrying when it connects again");
-            }
+        let noting = self.proposer.propose(NoteClone { host: (*host).clone(), address: *address }.into());
+        if !matches!(timeout(SESSION_TIMEOUT, noting).await, Ok(Ok(_))) {
+            tracing::warn!(%host, "cannot record the clone of this host; retrying when it connects again");
         }
         Status::already_exists(format!("this machine is a clone: another one with the same key runs as host {host}"))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use pontoon_model::{MachineRole, legacy};
+use pontoon_model::MachineRole;
 use pontoon_proto::{ConnectedMachine, ConnectedReply};
 
 /// Longest version string that is accepted, in bytes.
@@ -19,17 +19,15 @@ pub struct ConnectedMachines {
 struct Session {
     epoch: u64,
     version: Option<String>,
-    /// The session's feature level.
-    level: u32,
     dns_problem: Option<String>,
 }
 
 impl ConnectedMachines {
     /// Registers a session until the guard is dropped. A newer session of the same machine replaces it.
-    pub(crate) fn register(&self, role: MachineRole, name: &str, version: Option<String>, level: u32) -> SessionGuard {
+    pub(crate) fn register(&self, role: MachineRole, name: &str, version: Option<String>) -> SessionGuard {
         let version = version.filter(|version| (1..=MAX_VERSION).contains(&version.len()));
         let (epoch, key) = (rand::random(), (role, name.to_owned()));
-        self.lock().insert(key.clone(), Session { epoch, version, level, dns_problem: None });
+        self.lock().insert(key.clone(), Session { epoch, version, dns_problem: None });
         SessionGuard { connected: self.clone(), key, epoch }
     }
 
@@ -47,15 +45,6 @@ impl ConnectedMachines {
             dns_problem: session.dns_problem.clone(),
         };
         ConnectedReply { machines: self.lock().iter().map(machine).collect() }
-    }
-
-    /// The balancers whose version opens no tunnels to servos.
-    pub(crate) fn released_balancers(&self) -> Vec<String> {
-        let sessions = self.lock();
-        let released = sessions
-            .iter()
-            .filter(|((role, _), session)| *role == MachineRole::Balancer && session.level <= legacy::LEVEL);
-        released.map(|((_, name), _)| name.clone()).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(MachineRole, String), Session>> {
@@ -88,8 +77,8 @@ mod tests {
     #[test]
     fn a_machine_is_listed_with_its_version_while_it_is_connected() {
         let connected = ConnectedMachines::default();
-        let old = connected.register(MachineRole::Agent, "h", None, 4);
-        let new = connected.register(MachineRole::Agent, "h", Some("0.2.0".into()), 5);
+        let old = connected.register(MachineRole::Agent, "h", None);
+        let new = connected.register(MachineRole::Agent, "h", Some("0.2.0".into()));
         drop(old);
         let row = ConnectedMachine {
             role: MachineRole::Agent,
@@ -99,7 +88,7 @@ mod tests {
         };
         assert_eq!(connected.list().machines, [row], "the end of the older session does not unregister the newer one");
         drop(new);
-        let long = connected.register(MachineRole::Agent, "h", Some("9".repeat(MAX_VERSION + 1)), 5);
+        let long = connected.register(MachineRole::Agent, "h", Some("9".repeat(MAX_VERSION + 1)));
         assert_eq!(connected.list().machines[0].version, None);
         drop(long);
         assert!(connected.list().machines.is_empty());

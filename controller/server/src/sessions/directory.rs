@@ -9,8 +9,6 @@ use pontoon_proto::AgentDirective;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::known::Capabilities;
-
 /// Sends directives to an agent.
 pub(super) type Outbox = mpsc::Sender<Result<AgentDirective, Status>>;
 
@@ -24,15 +22,16 @@ pub struct AgentDirectory {
 struct Entry {
     epoch: u64,
     outbox: Outbox,
-    capabilities: Capabilities,
+    /// Whether it serves tunnels and internal names.
+    is_privileged: bool,
     replaced: CancellationToken,
 }
 
 impl AgentDirectory {
     /// Registers a session. An older one of the same host is told to end.
-    pub(super) fn register(&self, host: HostName, outbox: Outbox, capabilities: Capabilities) -> SessionGuard {
+    pub(super) fn register(&self, host: HostName, outbox: Outbox, is_privileged: bool) -> SessionGuard {
         let (epoch, replaced) = (rand::random(), CancellationToken::new());
-        let entry = Entry { epoch, outbox, capabilities, replaced: replaced.clone() };
+        let entry = Entry { epoch, outbox, is_privileged, replaced: replaced.clone() };
         if let Some(older) = self.lock().insert(host.clone(), entry) {
             tracing::info!(%host, "a newer session of the agent replaces the older one");
             older.replaced.cancel();
@@ -45,9 +44,9 @@ impl AgentDirectory {
         self.lock().get(host).map(|entry| entry.outbox.clone())
     }
 
-    /// What a host's agent supports; `None` if it is not connected here.
-    pub(super) fn capabilities(&self, host: &HostName) -> Option<Capabilities> {
-        self.lock().get(host).map(|entry| entry.capabilities)
+    /// `None` if its agent is not connected here.
+    pub(super) fn is_privileged(&self, host: &HostName) -> Option<bool> {
+        self.lock().get(host).map(|entry| entry.is_privileged)
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<HostName, Entry>> {
@@ -85,12 +84,12 @@ mod tests {
         let host: HostName = "h".parse().unwrap();
         let (old, _old_inbox) = mpsc::channel(1);
         let (new, _new_inbox) = mpsc::channel(1);
-        let first = directory.register(host.clone(), old, Capabilities::default());
-        let second = directory.register(host.clone(), new.clone(), Capabilities::default());
+        let first = directory.register(host.clone(), old, false);
+        let second = directory.register(host.clone(), new.clone(), false);
         assert!(first.replaced.is_cancelled() && !second.replaced.is_cancelled());
         drop(first);
         assert!(directory.outbox(&host).is_some_and(|outbox| outbox.same_channel(&new)));
-        assert!(directory.capabilities(&host).is_some());
+        assert!(directory.is_privileged(&host).is_some());
         drop(second);
         assert!(directory.outbox(&host).is_none());
     }

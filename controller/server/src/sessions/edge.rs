@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pontoon_core::view;
-use pontoon_model::{ChallengeKind, EdgeEntry, EdgeKey, EdgeTable, RouteVersion, Secret, SecretPlace};
+use pontoon_model::{EdgeEntry, EdgeKey, EdgeTable, RouteVersion, Secret, SecretPlace};
 use pontoon_proto::{BalancerDirective, EdgeDelta};
 
 use super::pieces::split_by_size;
@@ -16,60 +16,10 @@ const PART_BYTES: usize = 8 * 1024 * 1024;
 /// Upper estimate for an entry or key without its long texts, in bytes.
 const ENTRY_OVERHEAD: usize = 1024;
 
-/// The table for a balancer of a released version. It cannot sign members in, so it shows their apps' maintenance pages.
-pub(super) fn for_released(table: &EdgeTable, reads_access: bool) -> EdgeTable {
-    let mut entries: std::collections::BTreeMap<_, _> =
-        table.entries.iter().map(|entry| (entry.key(), entry.clone())).collect();
-    entries.retain(|key, _| reads_access || !matches!(key, EdgeKey::Access(_)));
-    if let Some(EdgeEntry::Dashboard(dashboard)) = entries.remove(&EdgeKey::Dashboard).as_deref() {
-        for app in dashboard.apps.keys() {
-            let closed = closed(app);
-            entries.insert(closed.key(), closed.into());
-        }
-    }
-    EdgeTable { version: table.version, entries: entries.into_values().collect() }
-}
-
-/// The table for a balancer that knows no allowlists. Their apps show the maintenance page, and lose their TCP ports.
-pub(super) fn without_allowlists(table: Arc<EdgeTable>) -> Arc<EdgeTable> {
-    let listed = table.entries.iter().filter_map(|entry| match &**entry {
-        EdgeEntry::Access { app, access } if !access.allow_from.is_empty() => Some(app),
-        _ => None,
-    });
-    let listed = std::collections::BTreeSet::from_iter(listed);
-    if listed.is_empty() {
-        return table;
-    }
-    let is_kept = |entry: &&Arc<EdgeEntry>| match &***entry {
-        EdgeEntry::Access { app, .. } | EdgeEntry::App { app, .. } | EdgeEntry::Port { app, .. } => {
-            !listed.contains(app)
-        }
-        _ => true,
-    };
-    let mut entries = Vec::from_iter(table.entries.iter().filter(is_kept).cloned());
-    entries.extend(listed.iter().map(|app| closed(app).into()));
-    entries.sort_by_cached_key(|entry| entry.key());
-    Arc::new(EdgeTable { version: table.version, entries })
-}
-
-/// The table for a balancer that cannot be a name server.
-pub(super) fn without_zone(table: &EdgeTable) -> Arc<EdgeTable> {
-    let is_known = |entry: &&Arc<EdgeEntry>| match &***entry {
-        EdgeEntry::Zone(_) => false,
-        EdgeEntry::Challenge(challenge) => challenge.kind != ChallengeKind::Dns01,
-        _ => true,
-    };
-    Arc::new(EdgeTable { version: table.version, entries: table.entries.iter().filter(is_known).cloned().collect() })
-}
-
 /// The table for a balancer of version 1.1, which redirects only with `https_only`.
 pub(super) fn without_redirects(table: &EdgeTable) -> Arc<EdgeTable> {
     let entries = table.entries.iter().filter(|entry| !matches!(***entry, EdgeEntry::Https { .. })).cloned();
     Arc::new(EdgeTable { version: table.version, entries: entries.collect() })
-}
-
-fn closed(app: &pontoon_model::AppName) -> EdgeEntry {
-    EdgeEntry::App { app: app.clone(), traffic: pontoon_model::Traffic { maintenance: true, ..Default::default() } }
 }
 
 /// The whole table: as much as fits into one message, then the rest as deltas.
@@ -173,26 +123,6 @@ mod tests {
     use pontoon_proto::MAX_MESSAGE_BYTES;
 
     use super::*;
-
-    #[test]
-    fn a_released_balancer_closes_apps_that_are_only_for_members() {
-        let (mut table, app) = (table(1, 2), AppName::new("app-0001").unwrap());
-        let (address, apps) = ("pontoon.localhost".parse().unwrap(), [(app, "team".parse().unwrap())].into());
-        table.entries.push(
-            EdgeEntry::Dashboard(pontoon_model::accounts::DashboardEntry { address, apps, visitors: [].into() }).into(),
-        );
-        let is_closed =
-            |entry: &Arc<EdgeEntry>| matches!(&**entry, EdgeEntry::App { traffic, .. } if traffic.maintenance);
-        assert_eq!(Vec::from_iter(for_released(&table, true).entries.iter().map(is_closed)), [false, true]);
-    }
-
-    #[test]
-    fn a_released_balancer_closes_apps_that_have_an_allowlist() {
-        let (mut table, app) = (table(1, 2), AppName::new("app-0001").unwrap());
-        let access = pontoon_model::Access { allow_from: vec!["10.0.0.1".parse().unwrap()], ..Default::default() };
-        table.entries.push(EdgeEntry::Access { app: app.clone(), access }.into());
-        assert_eq!(without_allowlists(table.clone().into()).entries, [table.entries[0].clone(), closed(&app).into()]);
-    }
 
     fn table(version: u64, apps: usize) -> EdgeTable {
         let page = "x".repeat(Traffic::MOST_PAGE_BYTES);

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use pontoon_core::State;
 use pontoon_kit::CancellationToken;
+use pontoon_proto::KnownController;
 use pontoon_proto::network::KnownHost;
-use pontoon_proto::{KnownController, legacy};
 use tokio::sync::watch;
-use tonic::metadata::MetadataMap;
 
 use pontoon_consensus::StateFeed;
 
@@ -62,48 +61,6 @@ fn publish<T: PartialEq>(
         }
     };
     (known, work)
-}
-
-/// Which kinds of directives a session's client can decode. An older client would end the session at an unknown one.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Capabilities {
-    /// Addresses of the controllers.
-    pub(super) controllers: bool,
-    pub(super) trust: bool,
-    /// Domains, settings of apps, certificates and keys.
-    pub(super) edge: bool,
-    /// Live tails of requests.
-    pub(super) request_tails: bool,
-    /// Route tables in several messages.
-    pub(super) pieces: bool,
-    /// Access settings of apps.
-    pub(super) access: bool,
-    /// Source addresses of balancers.
-    pub(super) sources: bool,
-    /// Terminal sessions.
-    pub(super) terminals: bool,
-    /// The output of servos that are gone.
-    pub(super) kept_logs: bool,
-    /// Tunnels and internal names. The hello of an agent says that.
-    pub(super) privileged: bool,
-}
-
-impl Capabilities {
-    pub(super) fn of(headers: &MetadataMap) -> Self {
-        let has = |what| legacy::reads(headers, what);
-        Self {
-            controllers: has(legacy::CONTROLLERS),
-            trust: has(legacy::TRUST),
-            edge: has(legacy::EDGE),
-            request_tails: has(legacy::REQUESTS),
-            pieces: has(legacy::PIECES),
-            access: has(legacy::ACCESS),
-            sources: has(legacy::SOURCES),
-            terminals: has(legacy::TERMINALS),
-            kept_logs: has(legacy::KEPT_LOGS),
-            privileged: false,
-        }
-    }
 }
 
 /// Waits until the list is not empty. It is empty until the first controller has announced itself.

@@ -168,11 +168,6 @@ impl Logs {
         let outbox = self.directory.outbox(&request.host)?;
         let stream = rand::random();
         let (sender, chunks) = mpsc::channel(BUFFER);
-        let is_kept = matches!(request.source, LogSource::Kept { .. });
-        if is_kept && !self.directory.capabilities(&request.host)?.kept_logs {
-            // An older agent keeps none.
-            return Some(LogStream { chunks, has_ended: true, _guard: None });
-        }
         let opened = OpenStream { host: request.host.clone(), sender: Some(sender) };
         self.streams.lock().insert(stream, opened);
         let guard = StreamGuard {

@@ -11,10 +11,7 @@ pub(super) type Reports = BTreeMap<ServoId, MemberReport>;
 /// The command for those reports that the state does not have.
 pub(super) fn update(state: &State, hello: &AgentHello, reports: &Reports) -> Option<Command> {
     let mut reports = reports.clone();
-    if state.feature_level() < pontoon_core::level::MEMBER_NOTES {
-        // The command would wait for the level, and so would an election.
-        reports.values_mut().for_each(|report| report.notes = Default::default());
-    }
+    // The command would wait for the level, and so would an election.
     if state.feature_level() < pontoon_core::level::MEMBER_DISKS {
         reports.values_mut().for_each(|report| report.disk = Default::default());
     }

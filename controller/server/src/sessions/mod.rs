@@ -109,3 +109,17 @@ async fn wait_until_leaderless(mut leadership: watch::Receiver<Leadership>) {
     // The node is stopping; sessions end with it.
     std::future::pending().await
 }
+
+/// The level of a new session. A machine that is too old for one holds the migration of its cluster back.
+fn level_of(
+    levels: &pontoon_consensus::Levels,
+    role: &str,
+    peer: &pontoon_kit::Peer,
+    headers: &tonic::metadata::MetadataMap,
+) -> Result<u32, Status> {
+    pontoon_proto::session::level_of(headers).map_err(|old| {
+        let machine = format!("{role} {}", peer.id);
+        levels.note_older_machine(machine.clone());
+        old.refusal(&machine)
+    })
+}

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 
-use pontoon_core::{Command, State, level};
+use pontoon_core::{Command, State};
 use pontoon_model::{ServoId, ServoStatus};
 use pontoon_proto::AgentHello;
 
@@ -51,10 +51,8 @@ impl<'a> Committed<'a> {
     }
 
     fn is_registered_otherwise(&self, state: &State) -> bool {
-        let has_firewall = state.feature_level() >= level::FLUSHED_FIREWALLS;
         state.host(&self.hello.host).filter(|host| !host.is_shut_out()).is_some_and(|host| {
-            host.capacity != self.hello.capacity
-                || (has_firewall && host.facts.firewall_flushed != self.hello.facts.firewall_flushed)
+            host.capacity != self.hello.capacity || host.facts.firewall_flushed != self.hello.facts.firewall_flushed
         })
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use pontoon_core::{Command, KeyedCommand, State, command, level};
+use pontoon_core::{Command, KeyedCommand, State, command};
 use pontoon_kit::next_tick;
 use pontoon_model::{
     BuildFacts, BuildId, BuildOutcome, Exit, HostName, IdempotencyKey, Incarnation, ServoId, ServoReport, ServoStatus,
@@ -90,7 +90,7 @@ impl PendingReports {
             }
             let state = feed.snapshot();
             let pending = self.take().without_secrets(&state, sealing);
-            for stamped in pending.commands(&hello.host, hello.incarnation, state.feature_level() >= level::FACTS) {
+            for stamped in pending.commands(&hello.host, hello.incarnation) {
                 match commit(proposer, &stamped).await {
                     Ok(index) => committed.note(&stamped.command, index),
                     Err(why) => return Status::unavailable(format!("reports cannot be committed: {why}")),
@@ -124,17 +124,15 @@ impl Pending {
         self
     }
 
-    /// Facts about builds are left out while a controller could not decode them.
-    fn commands(self, host: &HostName, incarnation: Incarnation, with_facts: bool) -> Vec<KeyedCommand> {
+    fn commands(self, host: &HostName, incarnation: Incarnation) -> Vec<KeyedCommand> {
         let Self { servos, builds } = self;
         let servos: Vec<ServoReport> = servos.into_values().collect();
         let servos = servos.chunks(PER_COMMAND).map(|reports| {
             let reports = reports.to_vec();
             Command::from(command::ReportServos { host: host.clone(), incarnation, reports })
         });
-        let builds = builds.into_iter().map(|(build, (outcome, facts))| match with_facts {
-            true => Command::from(command::EndBuild { host: host.clone(), build, outcome, facts }),
-            false => command::ReportBuild { host: host.clone(), build, outcome }.into(),
+        let builds = builds.into_iter().map(|(build, (outcome, facts))| {
+            Command::from(command::EndBuild { host: host.clone(), build, outcome, facts })
         });
         servos
             .chain(builds)
@@ -205,12 +203,12 @@ mod tests {
         let failed = BuildOutcome::Failed { reason: "x".into(), last_lines: vec!["y".repeat(9999); 99] };
         reports.add_build(BuildReport { build: BuildId(7), outcome: failed }, BuildFacts::default()).unwrap();
 
-        let commands = reports.take().commands(&host, Incarnation(1), true);
+        let commands = reports.take().commands(&host, Incarnation(1));
         assert_eq!(commands.len(), 120_usize.div_ceil(PER_COMMAND) + 1);
         for stamped in &commands {
             assert!(stamped.encode().unwrap().len() <= 512 * 1024);
         }
-        assert!(reports.take().commands(&host, Incarnation(1), true).is_empty());
+        assert!(reports.take().commands(&host, Incarnation(1)).is_empty());
     }
 
     #[test]

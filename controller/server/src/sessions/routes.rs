@@ -26,9 +26,9 @@ const MAX_ROUTE: usize =
 const MAX_HOST: usize = 255;
 const _: () = assert!(MAX_DELTA + MAX_ROUTE <= MAX_MESSAGE_BYTES && PART_BYTES < MAX_DELTA);
 
-/// The whole table: in one message if it fits, or if the balancer's version does not know parts.
-pub(super) fn full_table(table: &RouteTable, reads_pieces: bool) -> Vec<BalancerDirective> {
-    let mut pieces = if reads_pieces { pieces(table) } else { Vec::new() };
+/// The whole table: in one message if it fits.
+pub(super) fn full_table(table: &RouteTable) -> Vec<BalancerDirective> {
+    let mut pieces = pieces(table);
     if pieces.len() <= 1 {
         return vec![BalancerDirective::Table(table.clone())];
     }
@@ -39,15 +39,15 @@ pub(super) fn full_table(table: &RouteTable, reads_pieces: bool) -> Vec<Balancer
 }
 
 /// The delta from one table to the next, or the whole new table if the delta would be too large.
-pub(super) fn changes(from: &Arc<RouteTable>, to: &Arc<RouteTable>, reads_pieces: bool) -> Vec<BalancerDirective> {
+pub(super) fn changes(from: &Arc<RouteTable>, to: &Arc<RouteTable>) -> Vec<BalancerDirective> {
     if from.version == to.version {
         return Vec::new();
     }
     let (changed, removed) = view::route_delta(from, to);
     let bytes: usize =
         changed.iter().map(|route| size(route)).chain(removed.iter().map(|host| ROUTE_OVERHEAD + host.len())).sum();
-    if bytes > MAX_DELTA && reads_pieces {
-        return full_table(to, true);
+    if bytes > MAX_DELTA {
+        return full_table(to);
     }
     vec![BalancerDirective::Delta(RouteDelta { from: from.version, to: to.version, changed, removed })]
 }
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn a_large_table_is_split_into_parts_of_a_mebibyte_and_a_small_one_is_sent_whole() {
         let large = table(7, 5_000, 100);
-        let pieces = full_table(&large, true);
+        let pieces = full_table(&large);
         let mut routes = Vec::new();
         for (at, piece) in pieces.iter().enumerate() {
             assert!(encoded_len(piece) <= PART_BYTES + 8 * 1024, "{}", encoded_len(piece));
@@ -101,21 +101,18 @@ mod tests {
         }
         assert_eq!(routes, large.routes);
         for small in [table(7, 10, 3), Arc::default()] {
-            assert_eq!(full_table(&small, true), [BalancerDirective::Table(RouteTable::clone(&small))]);
+            assert_eq!(full_table(&small), [BalancerDirective::Table(RouteTable::clone(&small))]);
         }
-        assert_eq!(full_table(&large, false), [BalancerDirective::Table(RouteTable::clone(&large))]);
     }
 
     #[test]
     fn a_change_is_sent_as_a_delta_unless_it_would_not_fit_into_a_message() {
         let (one, two) = (table(3, 10, 3), table(4, 10, 3));
-        let [BalancerDirective::Delta(delta)] = &changes(&one, &two, true)[..] else { panic!("no delta") };
+        let [BalancerDirective::Delta(delta)] = &changes(&one, &two)[..] else { panic!("no delta") };
         assert_eq!((delta.from, delta.to, delta.changed.len()), (one.version, two.version, 10));
-        assert!(changes(&two, &two, true).is_empty());
+        assert!(changes(&two, &two).is_empty());
         let (one, two) = (table(3, 5_000, 60), table(4, 5_000, 60));
-        assert!(matches!(changes(&one, &two, true)[..], [BalancerDirective::Piece(_), ..]));
-        let alone = changes(&one, &two, false);
-        assert!(matches!(alone[..], [BalancerDirective::Delta(_)]));
+        assert!(matches!(changes(&one, &two)[..], [BalancerDirective::Piece(_), ..]));
     }
 
     #[test]
@@ -139,7 +136,7 @@ mod tests {
         // After a part that is nearly full.
         let mut table = RouteTable::clone(&table(7, 5_000, 2));
         table.routes.insert(4_000, route.into());
-        let pieces = full_table(&table, true);
+        let pieces = full_table(&table);
         assert!(pieces.len() > 1);
         assert!(pieces.iter().all(|piece| encoded_len(piece) <= MAX_MESSAGE_BYTES));
     }

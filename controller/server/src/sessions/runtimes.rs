@@ -12,8 +12,6 @@ use tonic::Status;
 use super::SESSION_TIMEOUT;
 use super::directory::Outbox;
 
-/// The level of sessions that know [`AgentDirective::Runtimes`].
-pub(super) const LEVEL: u32 = 5;
 /// Between two lists: making one reads every app, and images take minutes anyway.
 const PAUSE: Duration = Duration::from_secs(10);
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{Stream, StreamExt};
-use pontoon_api::WITHOUT_TERMINALS;
 use pontoon_kit::CancellationToken;
 use pontoon_model::HostName;
 use pontoon_proto::{AgentDirective, TerminalPart, TerminalRequest};
@@ -31,15 +30,6 @@ pub enum TerminalError {
         "host {host} is not connected to any controller, so no terminal can be opened in its servos; `pontoon host list` shows its state"
     )]
     NotConnected { host: HostName },
-    /// Its agent is of an older version.
-    #[error("host {host} runs an older Pontoon {}; upgrade it", WITHOUT_TERMINALS)]
-    OldAgent { host: HostName },
-    /// It may be connected to a controller of an older version.
-    #[error(
-        "a controller runs an older Pontoon {}, and host {host} may be connected to it; upgrade it",
-        WITHOUT_TERMINALS
-    )]
-    OldController { host: HostName },
     #[error("host {host} did not answer within {} s; try again", CALL_TIMEOUT.as_secs())]
     Silent { host: HostName },
 }
@@ -85,29 +75,21 @@ impl Terminals {
                 }
             })
             .collect();
-        let mut error = TerminalError::NotConnected { host: host.clone() };
         while let Some(answer) = answers.next().await {
             match answer {
                 Ok((to_agent, from_agent)) => {
                     return Ok(TerminalStream { to_agent, from_agent: from_agent.into_inner().boxed() });
                 }
-                Err(status) => match status.code() {
-                    Code::FailedPrecondition => return Err(TerminalError::OldAgent { host }),
-                    Code::Aborted => return Err(TerminalError::Silent { host }),
-                    Code::Unimplemented => error = TerminalError::OldController { host: host.clone() },
-                    _ => {}
-                },
+                Err(status) if status.code() == Code::Aborted => return Err(TerminalError::Silent { host }),
+                Err(_) => {}
             }
         }
-        Err(error)
+        Err(TerminalError::NotConnected { host })
     }
 
     /// Connects to an agent that is connected here; `None` if it is not.
     async fn open_here(&self, request: &TerminalRequest) -> Option<Result<TerminalStream, TerminalError>> {
         let host = request.host.clone();
-        if !self.directory.capabilities(&host)?.terminals {
-            return Some(Err(TerminalError::OldAgent { host }));
-        }
         let outbox = self.directory.outbox(&host)?;
         let wanted = |stream| AgentDirective::TerminalWanted { stream, request: request.clone() };
         Some(self.wanted.ask(&host, &outbox, wanted).await.ok_or(TerminalError::Silent { host }))
@@ -139,7 +121,6 @@ impl Terminals {
         let opened = self.open_here(&request).await;
         let opened = opened.ok_or_else(|| Status::not_found("the agent is not connected to this controller"))?;
         let TerminalStream { to_agent, mut from_agent } = opened.map_err(|error| match error {
-            TerminalError::OldAgent { .. } => Status::failed_precondition(error.to_string()),
             _ => Status::aborted(error.to_string()),
         })?;
         let (to_client, receiver) = mpsc::channel(BUFFER);

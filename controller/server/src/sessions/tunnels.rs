@@ -57,7 +57,7 @@ impl Tunnels {
     async fn open_here(&self, request: TunnelRequest) -> Option<Tunnel> {
         let host = request.host.clone();
         let needs_root = !matches!(request.purpose, Purpose::Inspect(_));
-        self.directory.capabilities(&host).filter(|capabilities| capabilities.privileged || !needs_root)?;
+        self.directory.is_privileged(&host).filter(|is_privileged| *is_privileged || !needs_root)?;
         self.callbacks
             .ask(&host, &self.directory.outbox(&host)?, |stream| AgentDirective::TunnelWanted { stream, request })
             .await

@@ -12,7 +12,6 @@ use axum::extract::State as Context;
 use data_encoding::{BASE64, HEXLOWER};
 use pontoon_api::builds::proposal::{AppSetUp, ProposedDatabase, SecretFormat, SetUpApp};
 use pontoon_api::data::services::{AttachTo, ChangeLinks, CreateService};
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_core::command::{StageEnv, StoreSettings};
 use pontoon_core::{Command, State, check_env_value};
 use pontoon_model::AppName;
@@ -43,9 +42,8 @@ pub(crate) async fn run(
             "a new app gets at most {most} databases; create the others afterwards"
         )));
     }
-    let key = if body.databases.is_empty() { key } else { key.raising(EarlyRaise::CreateService) };
     let (cluster, app) = (&api.cluster, &body.app);
-    let state = cluster.state_for(key).await?;
+    let state = cluster.state_to_seal_by().await?;
     if let Some(earlier) = key.of_item(0).and_then(|key| state.answer_to(key)) {
         earlier?;
         return Ok(answer(&state, &body));

@@ -33,7 +33,7 @@ pub(crate) async fn change(
         return Err(ApiError::invalid("nothing to change: give www, login, members or allow_from"));
     }
     if let Some(list) = &allow_from {
-        crate::rest::allowlist::check_new(&cluster, list).await?;
+        crate::rest::allowlist::check_new(list)?;
     }
     let login = match login {
         Some(Some(login)) => Some(Some(hashed(&login)?)),

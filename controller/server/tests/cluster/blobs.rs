@@ -5,7 +5,7 @@ use pontoon_api::call;
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::{BlobRef, Digest, MemoryBytes};
 use pontoon_proto::services::AgentsClient;
-use pontoon_proto::{BlobPart, BlobRequest, legacy};
+use pontoon_proto::{BlobPart, BlobRequest, headers};
 use serde_json::json;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -119,15 +119,15 @@ async fn hosts_learn_which_neighbours_have_a_blob_and_may_have_it() {
     let bundle = Digest::of(b"index.html").to_string();
     // A new cluster knows where hosts serve blobs once its feature level is high enough.
     let neighbours = until("a neighbour with the blob", async || {
-        let neighbours = ask(&client(&hosts[0]), &bundle, legacy::NEIGHBOURS, "any").await.unwrap();
+        let neighbours = ask(&client(&hosts[0]), &bundle, headers::NEIGHBOURS, "any").await.unwrap();
         let found = neighbours.split(',').any(|address| address == blobs_at(&hosts[1]));
         if found { Ok(neighbours) } else { Err(neighbours) }
     })
     .await;
     assert!(!neighbours.contains(&blobs_at(&hosts[0])), "{neighbours}");
-    let refused = ask(&client(other), &bundle, legacy::NEIGHBOURS, "any").await.unwrap_err();
+    let refused = ask(&client(other), &bundle, headers::NEIGHBOURS, "any").await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused}");
-    let may_have = async |host| ask(&client(&hosts[0]), &bundle, legacy::FOR_HOST, host).await;
+    let may_have = async |host| ask(&client(&hosts[0]), &bundle, headers::FOR_HOST, host).await;
     assert_eq!(may_have(&hosts[1]).await.unwrap(), hosts[1]);
     assert_eq!(may_have(other).await.unwrap_err().code(), Code::PermissionDenied);
     agents.iter().for_each(FakeAgent::stop);

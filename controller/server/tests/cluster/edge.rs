@@ -7,11 +7,11 @@ use pontoon_api::call;
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::{EdgeEntry, EdgeKey, RouteVersion};
 use pontoon_proto::services::BalancersClient;
-use pontoon_proto::{BalancerDirective, BalancerMessage, legacy};
+use pontoon_proto::{BalancerDirective, BalancerMessage};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Streaming};
+use tonic::Streaming;
 
 use super::fake_balancer::hello;
 use super::nodes::{Cluster, until};
@@ -35,12 +35,9 @@ impl Session {
         let credentials = Credentials::new(cluster.authority.issue(Role::Balancer, name).unwrap()).unwrap();
         let channel = rpc::channel(cluster.grpc(node), Role::Controller, &credentials).unwrap();
         let (outbox, outbound) = mpsc::channel(4);
-        outbox.send(BalancerMessage::Hello(hello(name, 0))).await.unwrap();
-        let mut request = Request::new(ReceiverStream::new(outbound));
-        request.metadata_mut().insert(legacy::READS, legacy::EDGE.parse().unwrap());
-        if let Some(reach) = reach {
-            request.metadata_mut().insert(legacy::PEER, reach.parse().unwrap());
-        }
+        let reach = reach.map(|reach| reach.parse().unwrap());
+        outbox.send(BalancerMessage::Hello(pontoon_proto::BalancerHello { reach, ..hello(name, 0) })).await.unwrap();
+        let request = crate::opening(ReceiverStream::new(outbound));
         let inbound = BalancersClient::new(channel).session(request).await.unwrap().into_inner();
         let mut session = Self { _outbox: outbox, inbound, version: RouteVersion(0), entries: BTreeMap::new() };
         let mut whole = false;
@@ -85,11 +82,6 @@ impl Session {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_balancer_gets_the_keys_at_any_controller_and_the_same_at_each() {
     let cluster = Cluster::start(3).await;
-    until("the level that has keys", async || {
-        let status = cluster.send(0, call::show_status()).await;
-        if status["feature_level"].as_u64() >= Some(3) { Ok(()) } else { Err(status.to_string()) }
-    })
-    .await;
     let mut of_each = Vec::new();
     for node in 0..3 {
         let mut session = Session::open(&cluster, node).await;
@@ -103,11 +95,6 @@ async fn a_balancer_gets_the_keys_at_any_controller_and_the_same_at_each() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_reach_balancers_at_every_controller_and_new_sessions_start_with_them() {
     let cluster = Cluster::start(3).await;
-    until("the level that has domains", async || {
-        let status = cluster.send(0, call::show_status()).await;
-        if status["feature_level"].as_u64() >= Some(3) { Ok(()) } else { Err(status.to_string()) }
-    })
-    .await;
     cluster.send(0, create_app("shop")).await;
     let mut session = Session::open(&cluster, 1).await;
     let domain = EdgeKey::Domain("a.example".parse().unwrap());
@@ -130,12 +117,11 @@ async fn changes_reach_balancers_at_every_controller_and_new_sessions_start_with
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn balancers_learn_of_each_other_even_before_the_feature_level_rises() {
+async fn balancers_learn_of_each_other() {
     let cluster = Cluster::start(3).await;
-    // If the feature level is still too low, the addresses are recorded once it has risen.
     let first = Session::open_as(&cluster, 0, "lb1", Some("10.0.0.1:7720")).await;
     let second = Session::open_as(&cluster, 1, "lb2", Some("dials-out")).await;
-    let mut third = Session::open_as(&cluster, 2, "lb3", Some("in words that nobody knows")).await;
+    let mut third = Session::open_as(&cluster, 2, "lb3", None).await;
     let key = |name: &str| EdgeKey::Peer(name.parse().unwrap());
     let row = |entry: &EdgeEntry| match entry {
         EdgeEntry::Peer(row) => format!("{} {} {}", row.name, row.site, row.reach),

@@ -1,4 +1,4 @@
-//! An agent that reports like one of a released version, but runs nothing.
+//! An agent that reports like a real one, but runs nothing.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -14,7 +14,7 @@ use pontoon_model::{
 };
 use pontoon_proto::services::AgentsClient;
 use pontoon_proto::{
-    AgentDirective, AgentHello, AgentMessage, BlobPart, BlobRequest, BuildReport, Heartbeat, LogChunk, LogLine, legacy,
+    AgentDirective, AgentHello, AgentMessage, BlobPart, BlobRequest, BuildReport, Heartbeat, LogChunk, LogLine,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -98,9 +98,10 @@ async fn session(
     let channel = rpc::channel(address, Role::Controller, credentials).unwrap();
     let mut client = AgentsClient::new(channel.clone());
     let (outbox, outbound) = mpsc::channel(64);
-    outbox.send(AgentMessage::Hello(hello(host))).await.unwrap();
-    let mut opening = Request::new(ReceiverStream::new(outbound));
-    opening.metadata_mut().insert(legacy::BLOBS_AT, blobs_at(host).parse().unwrap());
+    let mut hello = hello(host);
+    hello.facts.blobs_at = blobs_at(host).parse().ok();
+    outbox.send(AgentMessage::Hello(hello)).await.unwrap();
+    let opening = crate::opening(ReceiverStream::new(outbound));
     let mut inbound = client.session(opening).await?.into_inner();
     let mut beat = tokio::time::interval(Duration::from_millis(500));
     let mut sequence = 0;
@@ -116,30 +117,17 @@ async fn session(
         };
         match directive {
             Some(AgentDirective::Assignment(assignment)) => {
-                assert_eq!(pontoon_model::wire::level_of(&assignment), 1, "a released agent cannot read it");
                 let reports = assignment.servos.iter().map(report).collect();
                 let _ = outbox.send(AgentMessage::Servos(reports)).await;
                 for spec in &assignment.builds {
                     env.lock().unwrap().extend(spec.env.clone());
                     let report = build(&mut client, spec, built_from).await?;
-                    let _ = outbox.send(AgentMessage::Build(report)).await;
+                    let _ = outbox.send(AgentMessage::BuildEnded { report, facts: Default::default() }).await;
                 }
             }
             Some(AgentDirective::LogWanted { stream, .. }) => push_log(channel.clone(), stream).await?,
-            Some(AgentDirective::LogUnwanted { .. }) => {}
-            // An older agent would end its session.
-            Some(
-                AgentDirective::Controllers { .. }
-                | AgentDirective::Trust(_)
-                | AgentDirective::Sources(_)
-                | AgentDirective::TunnelWanted { .. }
-                | AgentDirective::Internal(_)
-                | AgentDirective::Runtimes(_)
-                | AgentDirective::TerminalWanted { .. },
-            ) => {
-                panic!("the controller sent a directive that this client does not support")
-            }
             Some(AgentDirective::Reconnect) | None => return Ok(()),
+            Some(_) => {}
         }
     }
 }

@@ -11,7 +11,6 @@ use pontoon_proto::services::BalancersClient;
 use pontoon_proto::{BalancerAck, BalancerDirective, BalancerHello, BalancerMessage};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Request;
 
 use super::nodes::Cluster;
 
@@ -86,27 +85,15 @@ async fn session(
     let (outbox, outbound) = mpsc::channel(64);
     let have = table.lock().unwrap().version;
     outbox.send(BalancerMessage::Hello(hello(name, have.0))).await.unwrap();
-    let mut inbound = client.session(Request::new(ReceiverStream::new(outbound))).await?.into_inner();
+    let mut inbound = client.session(crate::opening(ReceiverStream::new(outbound))).await?.into_inner();
     let mut beat = tokio::time::interval(Duration::from_secs(1));
     loop {
         tokio::select! {
             _ = beat.tick() => {}
             directive = inbound.message() => match directive? {
                 Some(directive @ (BalancerDirective::Table(_) | BalancerDirective::Delta(_))) => take(table, directive),
-                // An older balancer would end its session.
-                Some(
-                    BalancerDirective::Controllers { .. }
-                    | BalancerDirective::Trust(_)
-                    | BalancerDirective::Edge(_)
-                    | BalancerDirective::EdgeDelta(_)
-                    | BalancerDirective::Piece(_)
-                    | BalancerDirective::Hosts(_)
-                    | BalancerDirective::TailWanted { .. }
-                    | BalancerDirective::TailUnwanted { .. },
-                ) => {
-                    panic!("the controller sent a directive that this client does not support")
-                }
                 Some(BalancerDirective::Reconnect) | None => return Ok(()),
+                Some(_) => {}
             },
         }
         let version = table.lock().unwrap().version;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use pontoon_enrol::{Renewal, apply_trust};
 use pontoon_kit::{CancellationToken, Credentials, Identity, Role, rpc};
 use pontoon_proto::services::{AgentsClient, BalancersClient};
-use pontoon_proto::{AgentDirective, AgentMessage, BalancerDirective, BalancerMessage, legacy};
+use pontoon_proto::{AgentDirective, AgentMessage, BalancerDirective, BalancerMessage};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
@@ -109,8 +109,7 @@ async fn session(
 async fn opening<M: std::fmt::Debug>(hello: M) -> (mpsc::Sender<M>, Request<ReceiverStream<M>>) {
     let (outbox, outbound) = mpsc::channel(64);
     outbox.send(hello).await.unwrap();
-    let mut opening = Request::new(ReceiverStream::new(outbound));
-    opening.metadata_mut().insert(legacy::READS, legacy::ALL.parse().unwrap());
+    let opening = crate::opening(ReceiverStream::new(outbound));
     (outbox, opening)
 }
 

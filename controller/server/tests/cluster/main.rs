@@ -24,7 +24,7 @@ use pontoon_api::query::{AuditQuery, EventQuery, LogQuery};
 use pontoon_controller::ControllerError;
 use pontoon_kit::{CancellationToken, LockError, Role};
 use pontoon_model::{Capacity, ServoReport, ServoStatus};
-use pontoon_proto::{AgentHello, AgentMessage, BalancerMessage, legacy, services};
+use pontoon_proto::{AgentHello, AgentMessage, BalancerMessage, services};
 use serde_json::{Value, json};
 use tokio_stream::StreamExt;
 use tonic::Request;
@@ -132,15 +132,35 @@ async fn read_tokens_see_no_command_lines(cluster: &Cluster, node: usize) {
     }
 }
 
+/// The request of a machine of this version.
+fn opening<S>(messages: S) -> Request<S> {
+    pontoon_proto::session::request_at(pontoon_model::NEWEST_LEVEL, messages)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_machine_before_the_previous_version_is_refused_with_the_step() {
+    let cluster = Cluster::start(1).await;
+    let credentials = pontoon_kit::Credentials::new(cluster.authority.issue(Role::Agent, "old").unwrap()).unwrap();
+    let channel = pontoon_kit::rpc::channel(cluster.grpc(0), Role::Controller, &credentials).unwrap();
+    let hello = tokio_stream::iter([AgentMessage::Hello(fake_agent::hello("old"))]);
+    let request = pontoon_proto::session::request_at(pontoon_model::OLDEST_LEVEL - 1, hello);
+    let refusal = services::AgentsClient::new(channel).session(request).await.expect_err("it is too old");
+    assert!(refusal.message().starts_with("host old runs a Pontoon older than 1.1"), "{refusal}");
+    assert_eq!(cluster.send(0, call::list_hosts()).await, json!([]));
+    cluster.stop_all().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_host_that_cannot_limit_memory_says_so_before_it_runs_anything() {
     let cluster = Cluster::start(1).await;
     let credentials = pontoon_kit::Credentials::new(cluster.authority.issue(Role::Agent, "pi").unwrap()).unwrap();
     let channel = pontoon_kit::rpc::channel(cluster.grpc(0), Role::Controller, &credentials).unwrap();
-    let hello = tokio_stream::iter([AgentMessage::Hello(fake_agent::hello("pi"))]).chain(tokio_stream::pending());
-    let mut opening = Request::new(hello);
-    opening.metadata_mut().insert(legacy::NO_MEMORY_LIMITS, "true".parse().unwrap());
-    let _session = services::AgentsClient::new(channel).session(opening).await.unwrap();
+    let hello = tokio_stream::iter([AgentMessage::Hello(pontoon_proto::AgentHello {
+        no_memory_limits: true,
+        ..fake_agent::hello("pi")
+    })])
+    .chain(tokio_stream::pending());
+    let _session = services::AgentsClient::new(channel).session(opening(hello)).await.unwrap();
     until("the host to be known as one without limits", async || {
         let host = cluster.send(0, call::list_hosts()).await[0].clone();
         let found = (&host["runtime"], &host["limits_enforced"], &host["servos"]);
@@ -170,7 +190,7 @@ async fn what_a_former_session_of_an_agent_commits_late_does_not_stay() {
     let former_session = async |messages: Vec<AgentMessage>| {
         let channel = pontoon_kit::rpc::channel(cluster.grpc(2), Role::Controller, &credentials).unwrap();
         let messages = tokio_stream::iter(messages).chain(tokio_stream::pending());
-        services::AgentsClient::new(channel).session(Request::new(messages)).await.unwrap()
+        services::AgentsClient::new(channel).session(opening(messages)).await.unwrap()
     };
 
     let report = ServoReport {
@@ -207,17 +227,17 @@ async fn no_machine_can_act_as_another() {
 
     // The certificate's role.
     for role in [Role::Balancer, Role::Controller] {
-        let refused = agents(role, "h1").session(Request::new(hello())).await.expect_err("the wrong role");
+        let refused = agents(role, "h1").session(opening(hello())).await.expect_err("the wrong role");
         assert_eq!(refused.code(), tonic::Code::PermissionDenied);
     }
     // The certificate's name.
-    let mut session = agents(Role::Agent, "h2").session(Request::new(hello())).await.unwrap().into_inner();
+    let mut session = agents(Role::Agent, "h2").session(opening(hello())).await.unwrap().into_inner();
     let refused = session.message().await.expect_err("another host");
     assert_eq!(refused.code(), tonic::Code::PermissionDenied);
 
     let mut balancers = services::BalancersClient::new(channel(Role::Balancer, "other"));
     let hello = tokio_stream::iter([BalancerMessage::Hello(fake_balancer::hello("lb1", 0))]);
-    let mut session = balancers.session(Request::new(hello)).await.unwrap().into_inner();
+    let mut session = balancers.session(opening(hello)).await.unwrap().into_inner();
     assert_eq!(session.message().await.expect_err("another balancer").code(), tonic::Code::PermissionDenied);
 
     let mut peers = services::PeersClient::new(channel(Role::Agent, "h1"));

@@ -18,7 +18,8 @@ async fn next_generation(cluster: &Cluster, generation: u64) -> u64 {
     let credentials = Credentials::new(cluster.authority.issue(Role::Agent, "h1").unwrap()).unwrap();
     let mut client = AgentsClient::new(rpc::channel(cluster.grpc(0), Role::Controller, &credentials).unwrap());
     let hello = tokio_stream::once(AgentMessage::Hello(AgentHello { generation, ..hello("h1") }));
-    let mut directives = client.session(hello.chain(tokio_stream::pending())).await.unwrap().into_inner();
+    let mut directives =
+        client.session(crate::opening(hello.chain(tokio_stream::pending()))).await.unwrap().into_inner();
     loop {
         if let AgentDirective::Assignment(assignment) = directives.message().await.unwrap().unwrap() {
             return assignment.generation;

@@ -7,12 +7,12 @@ use pontoon_model::{ServoId, Timestamp};
 use pontoon_proto::services::BalancersClient;
 use pontoon_proto::{
     AppReport, BalancerDirective, BalancerMessage, RequestCounts, RequestLine, RequestReport, ServoLoad, TailChunk,
-    TailRequest, legacy,
+    TailRequest,
 };
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Streaming};
+use tonic::Streaming;
 
 use super::fake_balancer::hello;
 use super::nodes::{Cluster, until};
@@ -30,10 +30,8 @@ impl Session {
         let channel = rpc::channel(cluster.grpc(node), Role::Controller, &credentials).unwrap();
         let (outbox, outbound) = mpsc::channel(16);
         outbox.send(BalancerMessage::Hello(hello(name, 0))).await.unwrap();
-        let mut request = Request::new(ReceiverStream::new(outbound));
-        request.metadata_mut().insert(legacy::READS, legacy::REQUESTS.parse().unwrap());
+        let request = crate::opening(ReceiverStream::new(outbound));
         let opened = BalancersClient::new(channel).session(request).await.unwrap();
-        assert!(legacy::reads(opened.metadata(), legacy::REQUESTS), "the controller says what it reads");
         Self { outbox, inbound: opened.into_inner() }
     }
 

@@ -222,7 +222,7 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
     Some(match path {
         "/pontoon.Agents/Session" => {
             let hello = tokio_stream::iter([AgentMessage::Hello(fake_agent::hello("one"))]);
-            first_of(AgentsClient::new(channel(Role::Agent)).session(hello).await).await
+            first_of(AgentsClient::new(channel(Role::Agent)).session(crate::opening(hello)).await).await
         }
         "/pontoon.Agents/Tunnel" => {
             let host: HostName = "one".parse().unwrap();
@@ -232,7 +232,7 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
         }
         "/pontoon.Balancers/Session" => {
             let hello = tokio_stream::iter([BalancerMessage::Hello(fake_balancer::hello("one", 0))]);
-            first_of(BalancersClient::new(channel(Role::Balancer)).session(hello).await).await
+            first_of(BalancersClient::new(channel(Role::Balancer)).session(crate::opening(hello)).await).await
         }
         "/pontoon.Enrolment/Renew" => {
             let key = cluster.authority.issue(Role::Controller, "other").unwrap().key;

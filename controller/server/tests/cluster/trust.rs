@@ -423,7 +423,7 @@ async fn a_machine_without_a_certificate_may_only_request_one() {
     let known = Credentials::new(cluster.authority.issue(Role::Agent, "h1").unwrap()).unwrap();
     let channel = rpc::anonymous_channel(cluster.grpc(0), Role::Controller, &known).unwrap();
     let hello = tokio_stream::iter([AgentMessage::Hello(super::fake_agent::hello("h1"))]);
-    let refused = AgentsClient::new(channel).session(hello).await.expect_err("it has no certificate");
+    let refused = AgentsClient::new(channel).session(crate::opening(hello)).await.expect_err("it has no certificate");
     assert_eq!(refused.code(), tonic::Code::Unauthenticated, "{refused}");
     cluster.stop_all().await;
 }

@@ -21,9 +21,8 @@ pub struct RunOneOff {
     pub release: Option<ReleaseNumber>,
 }
 
-/// Part of each error that says that a host or controller cannot run terminal sessions: of an older version, or because servos are
-/// plain processes there. Clients may then run the command without one. It is no [`ErrorCode`](crate::error::ErrorCode), because
-/// released clients cannot read a new one, and released agents and controllers send only these words.
+/// Part of the error that says that servos are plain processes, which have no terminal sessions. Clients may then run the
+/// command without one. It is no [`ErrorCode`](crate::error::ErrorCode), because a client of 1.1 cannot read a new one.
 pub const WITHOUT_TERMINALS: &str = "without terminals";
 
 /// The first message of a terminal session.

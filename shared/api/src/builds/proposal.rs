@@ -23,7 +23,7 @@ pub struct Proposal {
     pub secrets: BTreeMap<String, SecretFormat>,
     /// The variables that the deploy itself generates.
     pub generated: Vec<String>,
-    /// Whether the cluster can store settings, and lets a first build wait for its databases (feature level 7).
+    /// Always true.
     pub has_stored_settings: bool,
 }
 
@@ -96,7 +96,7 @@ impl SetUpApp {
 
     /// Adds what a plan has. Settings that it has already stay.
     pub fn following(mut self, plan: &Proposal) -> Self {
-        let release = plan.migration.clone().filter(|_| plan.has_stored_settings);
+        let release = plan.migration.clone();
         let commands = [(SettingKey::Start, plan.migrating_start.clone()), (SettingKey::Release, release)];
         for (key, command) in commands.into_iter().filter_map(|(key, command)| Some((key, command?))) {
             self.settings.entry(key).or_insert(command);

@@ -40,8 +40,6 @@ pub struct Known {
     /// As in `[build] runtime`.
     pub language: &'static str,
     pub version: Version,
-    /// Whether agents of version 1.0 can make its images.
-    pub is_in_level_6: bool,
     /// As in `2026-04`.
     last_month: Option<&'static str>,
 }
@@ -70,15 +68,14 @@ impl Known {
 
 fn rows() -> impl Iterator<Item = Known> {
     /// Of apps that are an image and need none of ours.
-    const OWN_IMAGE: [&str; 2] = ["dockerfile dockerfile 1 - - -", "image image 1 - - -"];
+    const OWN_IMAGE: [&str; 2] = ["dockerfile dockerfile 1 - -", "image image 1 - -"];
     let lines = include_str!("../../../../images/runtimes").lines().filter(|line| !line.starts_with('#'));
     lines.chain(OWN_IMAGE).filter_map(|line| {
-        let [name, language, version, _, level, until] = Vec::from_iter(line.split_whitespace()).try_into().ok()?;
+        let [name, language, version, _, until] = Vec::from_iter(line.split_whitespace()).try_into().ok()?;
         Some(Known {
             listed_as: (!name.contains('*')).then_some(name),
             language,
             version: Version::parse(version)?,
-            is_in_level_6: level == "-",
             last_month: (until != "-").then_some(until),
         })
     })
@@ -186,7 +183,9 @@ mod tests {
 
     #[test]
     fn a_runtime_is_chosen_by_language_or_version() {
-        assert_eq!("python".parse(), Ok(Chosen::Language("python")));
+        for language in ["python", "dockerfile", "image"] {
+            assert_eq!(language.parse(), Ok(Chosen::Language(language)));
+        }
         let chosen: Chosen = "python-3.11".parse().unwrap();
         assert!(matches!(chosen, Chosen::Version(Known { listed_as: Some("python"), .. })), "{chosen:?}");
         let unknown = "python-2.7".parse::<Chosen>().unwrap_err();

@@ -2,7 +2,6 @@
 
 pub mod balancers;
 pub mod controllers;
-pub mod early_raise;
 pub mod hosts;
 pub mod network;
 pub mod trust;

@@ -1,8 +1,6 @@
 //! Up to level 4, an assignment carried the instructions for the agent as variables in the app's environment.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
-use std::mem::take;
 
 use crate::{Assignment, BuildSpec, MemoryBytes, ProcessName, Runtime, ServoSpec, VolumeMount};
 
@@ -31,40 +29,17 @@ pub struct InvalidInstruction {
     variable: &'static str,
 }
 
-/// Moves the instructions that agents of level 4 know into the environments. Later ones stay in their fields.
-pub fn instructions_to_env(assignment: &mut Assignment) {
-    assignment.servos.iter_mut().for_each(servo_to_env);
-    for BuildSpec { env, runtime, dockerfile, .. } in &mut assignment.builds {
-        set(env, RUNTIME, runtime.take());
-        set(env, Runtime::DOCKERFILE, dockerfile.take());
+/// For the one in an agent's journal, by which its servos run until a controller sends the next.
+pub fn migrate_assignment(assignment: &mut Assignment) -> Result<(), InvalidInstruction> {
+    if assignment.level > super::LEVEL {
+        return Ok(());
     }
-}
-
-/// The reverse of [`instructions_to_env`].
-pub fn instructions_from_env(assignment: &mut Assignment) -> Result<(), InvalidInstruction> {
+    assignment.level = crate::OLDEST_LEVEL;
     for BuildSpec { env, runtime, dockerfile, .. } in &mut assignment.builds {
         *runtime = env.remove(RUNTIME).map(Runtime::from);
         *dockerfile = env.remove(Runtime::DOCKERFILE);
     }
     assignment.servos.iter_mut().try_for_each(servo_from_env)
-}
-
-fn servo_to_env(spec: &mut ServoSpec) {
-    let env = &mut spec.env;
-    // Those agents take it from the app's own variable.
-    spec.check_host = None;
-    set(env, RUNTIME, spec.runtime.take());
-    set(env, MAX_TASKS, spec.max_tasks.take());
-    set(env, MAX_DISK, spec.max_disk.take().map(|disk| disk.0));
-    set(env, STOP_SIGNAL, spec.stop_signal.take());
-    set(env, REPLACES, spec.replaces.take());
-    set(env, HEALTH_COMMAND, spec.health_command.take());
-    set(env, NAMES, list(take(&mut spec.names)));
-    set(env, FILES, object(take(&mut spec.files)));
-    let volumes = take(&mut spec.volumes);
-    let existing = volumes.values().filter(|mount| mount.must_exist).map(|mount| mount.folder.clone());
-    set(env, EXISTING_VOLUMES, list(existing.collect()));
-    set(env, VOLUMES, object(volumes.into_iter().map(|(path, mount)| (path, mount.folder)).collect()));
 }
 
 fn servo_from_env(spec: &mut ServoSpec) -> Result<(), InvalidInstruction> {
@@ -85,10 +60,6 @@ fn servo_from_env(spec: &mut ServoSpec) -> Result<(), InvalidInstruction> {
     Ok(())
 }
 
-fn set(env: &mut Env, variable: &str, value: Option<impl Display>) {
-    env.extend(value.map(|value| (variable.to_owned(), value.to_string())));
-}
-
 fn parse<T, E>(
     env: &mut Env,
     variable: &'static str,
@@ -97,16 +68,8 @@ fn parse<T, E>(
     env.remove(variable).map(|text| read(&text).map_err(|_| InvalidInstruction { variable })).transpose()
 }
 
-fn list(items: Vec<String>) -> Option<String> {
-    (!items.is_empty()).then(|| items.join(","))
-}
-
 fn split(list: Option<String>) -> Vec<String> {
     list.iter().flat_map(|list| list.split(',')).filter(|item| !item.is_empty()).map(str::to_owned).collect()
-}
-
-fn object(map: Env) -> Option<serde_json::Value> {
-    (!map.is_empty()).then(|| map.into_iter().collect())
 }
 
 #[cfg(test)]
@@ -114,7 +77,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{BlobRef, BuildId, Digest, Language, ServoId, wire};
+    use crate::{BlobRef, BuildId, Digest, Language, ServoId};
 
     fn env(variables: &[(&str, &str)]) -> Env {
         variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
@@ -142,16 +105,11 @@ mod tests {
             dockerfile: Some("ops/Dockerfile".into()),
             ..BuildSpec::new(BuildId(4), servo.app.clone(), blob, Language::Procfile, Duration::from_secs(60))
         };
-        Assignment { host: "h".parse().unwrap(), generation: 7, servos: vec![servo], builds: vec![build], level: 0 }
+        Assignment { host: "h".parse().unwrap(), generation: 7, servos: vec![servo], builds: vec![build], level: 7 }
     }
 
-    #[test]
-    fn an_agent_of_level_4_gets_the_variables_that_it_knows() {
-        let mut sent = typed();
-        sent.servos[0].min_uptime = Some(Duration::from_secs(3));
-        let sent = sent.for_level(4).unwrap();
-        assert_eq!(wire::level_of(&sent), 1);
-        let expected = env(&[
+    fn of_level_4() -> Assignment {
+        let variables = env(&[
             ("A", "b"),
             ("PONTOON_DOMAIN", "shop.example"),
             ("PONTOON_EXISTING_VOLUMES", "shop/data.1"),
@@ -165,26 +123,29 @@ mod tests {
             ("PONTOON_STOP_SIGNAL", "SIGINT"),
             ("PONTOON_VOLUMES", r#"{"/data":"shop/data.1","/new":"shop/new.2"}"#),
         ]);
-        assert_eq!(sent.servos[0].env, expected);
-        let expected = env(&[("PONTOON_DOCKERFILE", "ops/Dockerfile"), ("PONTOON_RUNTIME", "dockerfile")]);
-        assert_eq!(sent.builds[0].env, expected);
+        let (mut old, blob) = (Assignment { level: 0, ..typed() }, typed().servos[0].bundle);
+        old.servos[0] =
+            ServoSpec { env: variables, ..ServoSpec::new(ServoId(3), "shop".parse().unwrap(), blob, "serve") };
+        let env = env(&[("PONTOON_DOCKERFILE", "ops/Dockerfile"), ("PONTOON_RUNTIME", "dockerfile")]);
+        old.builds[0] = BuildSpec { env, runtime: None, dockerfile: None, ..old.builds[0].clone() };
+        old
     }
 
     #[test]
-    fn an_agent_gets_the_same_specs_at_every_level() {
-        for level in 1..=crate::NEWEST_LEVEL {
-            let bytes = wire::encode(&typed().for_level(level).unwrap()).unwrap();
-            let received = wire::decode::<Assignment>(&bytes).unwrap().received().unwrap();
-            assert_eq!((received.servos, received.builds), (typed().servos, typed().builds), "level {level}");
+    fn variables_become_fields_once() {
+        let mut assignment = of_level_4();
+        for _ in 0..2 {
+            migrate_assignment(&mut assignment).unwrap();
+            assert_eq!(assignment, typed());
         }
     }
 
     #[test]
     fn an_unreadable_instruction_is_an_error_and_not_a_default() {
         for variable in [VOLUMES, FILES, REPLACES, MAX_TASKS, MAX_DISK] {
-            let mut sent = typed().for_level(4).unwrap();
-            sent.servos[0].env.insert(variable.into(), "{\"/data\":".into());
-            assert_eq!(sent.received(), Err(InvalidInstruction { variable }));
+            let mut old = of_level_4();
+            old.servos[0].env.insert(variable.into(), "{\"/data\":".into());
+            assert_eq!(migrate_assignment(&mut old), Err(InvalidInstruction { variable }));
         }
     }
 }

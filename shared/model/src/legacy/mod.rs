@@ -1,10 +1,10 @@
-//! What the released versions, up to feature level 4, stored and sent. It is on users' disks, so it must stay readable, and nothing
-//! is added here. The headers of their sessions are in `pontoon_proto::legacy`.
+//! What versions before 1.1 have stored. It is on users' disks, so it must stay readable, and nothing is added here.
 
 mod assignment;
+mod hosts;
 pub mod json_text;
 
-pub use assignment::{InvalidInstruction, instructions_from_env, instructions_to_env};
+pub use assignment::{InvalidInstruction, migrate_assignment};
 
 /// The last feature level with bincode layouts.
 pub const LEVEL: u32 = 4;

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::legacy::{self, InvalidInstruction};
-use crate::wire::{JSON_LEVEL, WireError};
+use crate::wire::WireError;
 use crate::{
     AppName, BlobRef, BuildId, DeploymentId, Desired, HealthCheck, HostName, Language, MemberOrders, MemoryBytes,
     ProcessName, ReleaseNumber, Runtime, ServoId, Size, wire,
@@ -23,7 +22,7 @@ pub struct Assignment {
     pub servos: Vec<ServoSpec>,
     /// Ordered by id.
     pub builds: Vec<BuildSpec>,
-    /// The feature level that it was sent at; 0 up to level 4.
+    /// The feature level that it was sent at.
     #[since(5)]
     pub level: u32,
 }
@@ -32,18 +31,7 @@ impl Assignment {
     /// The assignment as it is sent at `level`, without the instructions of later levels.
     pub fn for_level(mut self, level: u32) -> Result<Self, WireError> {
         self.level = level;
-        if level < JSON_LEVEL {
-            legacy::instructions_to_env(&mut self);
-        }
-        wire::downgrade(self, level.max(legacy::LEVEL))
-    }
-
-    /// The reverse of [`Self::for_level`].
-    pub fn received(mut self) -> Result<Self, InvalidInstruction> {
-        if self.level < JSON_LEVEL {
-            legacy::instructions_from_env(&mut self)?;
-        }
-        Ok(self)
+        wire::downgrade(self, level)
     }
 }
 

@@ -72,7 +72,7 @@ pub struct HostFacts {
     /// Docker's firewall rules were flushed, so containers have no proper network. Running servos stay; it gets no new ones.
     #[since(5)]
     pub firewall_flushed: bool,
-    /// The newest feature level that its agent knows; 0 up to level 5.
+    /// The newest feature level that its agent knows.
     #[since(6)]
     pub level: u32,
 }
@@ -104,15 +104,6 @@ fn is_false(value: &bool) -> bool {
 }
 
 impl Host {
-    /// Whether its agent follows the instructions of feature level 5. Earlier ones report no instance.
-    pub fn has_level_5(&self) -> bool {
-        self.facts.instance.is_some()
-    }
-
-    pub fn has_level_6(&self) -> bool {
-        self.facts.level >= 6
-    }
-
     /// Whether its machine was revoked and none with another key has registered since. Incarnation 0 marks that: real ones are
     /// higher.
     pub fn is_shut_out(&self) -> bool {

@@ -164,7 +164,7 @@ impl Defaults {
             env: env.iter().copied().filter(|(name, _)| is_open(name) && !history.variables.contains(*name)).collect(),
             has_https_script: takes_settings && framework.needs_https_script,
             database: if history.keeps_former_defaults { &[] } else { framework.database },
-            build_secret: framework.build_secret.filter(|name| is_ours && !history.is_below_level_7 && is_open(name)),
+            build_secret: framework.build_secret.filter(|name| is_ours && is_open(name)),
         })
     }
 
@@ -204,7 +204,7 @@ fn memory(
     }
     // A deploy needs room for a build or a second servo, too.
     let room = history.most_memory.map_or(wanted, |most| MemoryBytes::mib((most.0 >> 20) / 2));
-    let given = if history.memory.is_some() || history.is_below_level_7 { usual } else { wanted.min(room).max(usual) };
+    let given = if history.memory.is_some() { usual } else { wanted.min(room).max(usual) };
     if given < wanted {
         notes.push(Note::warning(format!(
             "{} may need {wanted} of memory, and is killed if it takes more than the {given} that it gets here; where \

@@ -117,7 +117,6 @@ fn folder<'a>(App { files, manifest, history, runtime, .. }: &App<'a>, notes: &m
     };
     let is_new = !history.keeps_former_defaults && !history.ignores_platform_files;
     let why = match chosen {
-        Some(_) if build.assets == Some(true) && history.is_below_level_7 => "until the upgrade is finalized".into(),
         Some(_) if build.assets.unwrap_or(is_new) => return chosen,
         Some(_) => format!("{AS_BEFORE}; write assets = true or false under [build] in pontoon.toml"),
         None => "because it may be no part of this app; build it in bin/pre_compile, or write assets = false under \

@@ -116,8 +116,6 @@ fn jdbc_urls_are_for_the_driver_that_the_build_names() {
     assert_eq!(scheme(&of_version_1_0(), &[mariadb], "mysql"), "jdbc:mariadb");
     assert_eq!(scheme(&new, &[mariadb], "postgresql"), "jdbc:postgresql");
     assert_eq!(scheme(&new, &[mariadb, "com.mysql"], "mysql"), "jdbc:mysql", "an app that works keeps its driver");
-    let upgrading = History { is_below_level_7: true, ..of_version_1_0() };
-    assert_eq!(scheme(&upgrading, &[mariadb], "mysql"), "jdbc:mysql");
 }
 
 #[test]
@@ -155,21 +153,18 @@ fn a_front_end_is_built_or_named() {
 fn an_app_gets_the_version_that_it_asks_for() {
     // 1 January 2027.
     let today = History { now: Some(1_798_761_600_000), ..History::default() };
-    let upgrading = History { is_below_level_7: true, ..of_version_1_0() };
     let project = r#"<Project Sdk="Microsoft.NET.Sdk.Web"><TargetFramework>net8.0</TargetFramework></Project>"#;
-    let cases: [(Files<'_>, &str, bool, Option<&str>); 6] = [
-        (&GO, "go-1.25", true, Some("go-1.24")),
-        (&[NEXT, (".nvmrc", "v28.1.0")], "node-28", false, None),
-        (&[NEXT, (".nvmrc", "20")], "node-20", true, Some("node-20")),
-        (&[("app.py", ""), ("Procfile", "web: x"), (".python-version", "3.15.1")], "python-3.15", false, None),
-        (&[SPRING, ("system.properties", "java.runtime.version=11")], "java-11", false, Some("java-17")),
-        (&[("a.sln", ""), ("src/Web/Shop.csproj", project), ("src/Lib/Lib.csproj", "")], "dotnet-8.0", true, None),
+    let cases: [(Files<'_>, &str, bool); 6] = [
+        (&GO, "go-1.25", true),
+        (&[NEXT, (".nvmrc", "v28.1.0")], "node-28", false),
+        (&[NEXT, (".nvmrc", "20")], "node-20", true),
+        (&[("app.py", ""), ("Procfile", "web: x"), (".python-version", "3.15.1")], "python-3.15", false),
+        (&[SPRING, ("system.properties", "java.runtime.version=11")], "java-11", false),
+        (&[("a.sln", ""), ("src/Web/Shop.csproj", project), ("src/Lib/Lib.csproj", "")], "dotnet-8.0", true),
     ];
-    for (files, label, has_ended, during_upgrade) in cases {
+    for (files, label, has_ended) in cases {
         let detected = with(&today, files);
         assert_eq!((detected.label().as_str(), notes(&detected).contains("end of life")), (label, has_ended));
-        let before = detect(&Inspection::from_files(files), &upgrading).ok().map(|detected| detected.label());
-        assert_eq!(before.as_deref(), during_upgrade);
     }
     for (range, least) in [("^22.12.0 || >=24.3.0", "24.3.0"), (">=22.12 <24.9", ""), ("24.x", "")] {
         assert_eq!(variable(&server(&format!(r#""engines": {{"node": "{range}"}},"#), &[]), "NODE_AT_LEAST"), least);

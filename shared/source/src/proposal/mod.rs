@@ -92,7 +92,7 @@ pub fn of(files: &Inspection, detected: &Detected, history: &History) -> Proposa
         databases,
         secrets: app.secrets(),
         generated: generated.map(|(name, _)| name.clone()).filter(|name| !history.variables.contains(name)).collect(),
-        has_stored_settings: !history.is_below_level_7,
+        has_stored_settings: true,
     }
 }
 
@@ -216,7 +216,7 @@ impl NewApp<'_> {
         let has_sqlite = is_python || self.one_of(SQLITE_DRIVERS).or(self.one_of("prisma[sqlite]")).is_some();
         let has_server = self.provides("DATABASE_URL") || (self.sql_server_drivers() > 0 && !self.offers_a_choice());
         let is_up_to_us = start.origin == SettingOrigin::Detected && ruby::sqlite_folder(self.files).is_none();
-        if !has_sqlite || has_server || !is_up_to_us || self.history.is_below_level_7 {
+        if !has_sqlite || has_server || !is_up_to_us {
             return None;
         }
         Some(format!("{} && {}", self.migration()?, start.value))
@@ -280,13 +280,9 @@ pub fn describe_start_command(proposal: &Proposal) -> Option<String> {
     proposal.migrating_start.as_ref().map(|command| format!("{command} (with migrations for SQLite)"))
 }
 
-/// The release command that runs the migrations, or why there is none although the app has some.
+/// The release command that runs the migrations.
 pub fn describe_release_command(proposal: &Proposal) -> Option<String> {
-    let command = proposal.migration.as_ref()?;
-    if !proposal.has_stored_settings {
-        return Some(format!("none, as storing one needs feature level 7; add `release: {command}` to a Procfile"));
-    }
-    Some(format!("{command} (for the new database)"))
+    proposal.migration.as_ref().map(|command| format!("{command} (for the new database)"))
 }
 
 /// The names of the secrets that are generated, if there are any.

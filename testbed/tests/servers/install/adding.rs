@@ -46,8 +46,8 @@ impl Journey<'_> {
         laptop.says(ADD_C, &[SURVIVES])?;
 
         self.machines_are(&[A, B, C])?;
-        laptop.prints("pontoon controllers | grep -cwE 'leader|voter'", "3")?;
-        let peers = "pontoon balancers | awk 'NR > 1 { print $4 }' | paste -sd' '";
+        laptop.prints("pontoon controller list | grep -cwE 'leader|voter'", "3")?;
+        let peers = "pontoon balancer list | awk 'NR > 1 { print $4 }' | paste -sd' '";
         laptop.until(format!("{peers} | tee /dev/stderr | grep -Fx '{a}:7720 {b}:7720 dials-out'"))?;
         servers.on(B).ok("ss -Hltn sport = 443 | grep .")?;
         // sudo logs every command line, so none may have a token.
@@ -89,7 +89,7 @@ impl Journey<'_> {
         let said = self.laptop.says(ADD_C, &[SURVIVES])?;
         // The cluster remembers that c was drained for its removal, and the first run may not have undone that.
         if !said.contains("pontoon host undrain c") {
-            self.laptop.ok("pontoon hosts | grep -E '^c +south +up'")?;
+            self.laptop.ok("pontoon host list | grep -E '^c +south +up'")?;
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ impl Journey<'_> {
         for _ in 0..2 {
             server.ok("pontoon setup --base-domain other.test")?;
         }
-        server.prints("pontoon hosts | grep -cw up", "1")?;
+        server.prints("pontoon host list | grep -cw up", "1")?;
         laptop.refuses(format!("pontoon machine add {d}"), "of another cluster")?;
         laptop.refuses(format!("pontoon machine add {d} --new-cluster"), "already belongs to a cluster")?;
         // So the token names c first.

@@ -85,7 +85,7 @@ impl<'a> Journey<'a> {
     fn machines_are(&self, sites: &[Site]) -> Result<()> {
         let rows = |role| sites.iter().map(move |site| format!("{role} {site}"));
         let expected: Vec<_> = ["agent", "balancer", "controller"].into_iter().flat_map(rows).collect();
-        self.laptop.prints("pontoon machines | awk 'NR > 1 { print $1, $2 }' | sort", &expected.join("\n"))
+        self.laptop.prints("pontoon machine list | awk 'NR > 1 { print $1, $2 }' | sort", &expected.join("\n"))
     }
 
     fn until_serves(&self, site: Site, domain: &str) -> Result<()> {

@@ -70,7 +70,7 @@ impl<'a> Journey<'a> {
         laptop.copy(self.file("token"), "/root/")?;
         laptop.copy(self.file("ca.pem"), "/root/")?;
         laptop.ok(format!("pontoon login https://{first}:7700 --ca /root/ca.pem --token-stdin </root/token"))?;
-        laptop.prints(r#"pontoon controllers -o json | grep -cE '"role": "(leader|voter)"'"#, "3")?;
+        laptop.prints(r#"pontoon controller list -o json | grep -cE '"role": "(leader|voter)"'"#, "3")?;
         // It had the authority's key.
         self.servers.on(A).ok("test ! -e /var/lib/pontoon/controller/ca")
     }
@@ -98,7 +98,7 @@ impl<'a> Journey<'a> {
     fn another_host_joins(&mut self) -> Result<()> {
         self.agents.push(LATER_AGENT);
         self.play(&format!("--limit {LATER_AGENT}"))?;
-        self.servers.laptop().ok(format!(r#"pontoon hosts -o json | grep '"name": "{LATER_AGENT}"'"#))
+        self.servers.laptop().ok(format!(r#"pontoon host list -o json | grep '"name": "{LATER_AGENT}"'"#))
     }
 
     fn the_role_upgrades_under_load(&self) -> Result<()> {
@@ -131,7 +131,7 @@ impl<'a> Journey<'a> {
         self.controllers.push(LATER_CONTROLLER);
         self.play("")?;
         ensure!(running()? == before, "the other controllers were restarted");
-        servers.laptop().ok(format!(r#"pontoon controllers -o json | grep '"name": "{LATER_CONTROLLER}"'"#))
+        servers.laptop().ok(format!(r#"pontoon controller list -o json | grep '"name": "{LATER_CONTROLLER}"'"#))
     }
 
     fn bad_input_is_refused(&mut self) -> Result<()> {

@@ -39,7 +39,7 @@ impl DockerRuntime {
         let engine = self.patient_engine();
         let image = engine.inspect_image(id).await.map_err(unreachable)?;
         check_platform(&image).map_err(RuntimeError::Build)?;
-        let limits = if job.spec.splits_layers { Limits::NOW } else { Limits::RELEASED };
+        let limits = Limits::NOW;
         let packed = self.export(id, job, limits).await;
         let packed = packed.map_err(|error| RuntimeError::Build(format!("cannot save the image: {error}")))?;
         let Some(digest) = packed else {

@@ -59,7 +59,7 @@ fn broken_links_are_reported_with_file_and_line() {
 
 #[test]
 fn wrong_command_lines_are_reported_with_file_and_line() {
-    let page = r#"`pontoon ship`, `pontoon env sett`, `pontoon releases APP`,
+    let page = r#"`pontoon ship`, `pontoon env sett`, `pontoon release list APP`,
 `pontoon maintenance on|maybe`, `pontoon logs [--folow]`
 
 ```sh
@@ -71,14 +71,14 @@ pontoon scale N --app NAME \
 cat key | sudo pontoon env import - --ass KEY
 echo "$(pontoon token make)"
 pontoon deploy --preview --canary 10%
-pontoon hosts … --wide
+pontoon host list … --wide
 ```
 
     $ pontoon staus
 "#;
     expect![[r#"
         README.md:1: `pontoon env sett`: unrecognized subcommand 'sett'
-        README.md:1: `pontoon releases APP`: unexpected argument 'APP' found
+        README.md:1: `pontoon release list APP`: unexpected argument 'APP' found
         README.md:1: `pontoon ship`: unrecognized subcommand 'ship'
         README.md:2: `pontoon logs [--folow]`: unexpected argument '--folow' found
         README.md:2: `pontoon maintenance on|maybe`: invalid value 'maybe' for '<STATE>' [possible values: on, off]
@@ -89,7 +89,7 @@ pontoon hosts … --wide
         README.md:10: `cat key | sudo pontoon env import - --ass KEY`: unexpected argument '--ass' found
         README.md:11: `echo "$(pontoon token make)"`: unrecognized subcommand 'make'
         README.md:12: `pontoon deploy --preview --canary 10%`: the argument '--preview' cannot be used with '--canary <SHARE>'
-        README.md:13: `pontoon hosts … --wide`: unexpected argument '--wide' found
+        README.md:13: `pontoon host list … --wide`: unexpected argument '--wide' found
         README.md:16: `$ pontoon staus`: unrecognized subcommand 'staus'"#]].assert_eq(&mistakes_in("README.md", page));
 }
 
@@ -108,13 +108,9 @@ bail!("run `pontoon port add \
 }
 
 #[test]
-fn old_spellings_are_reported_except_in_the_changelog() {
-    let page = "`pontoon hosts`, `pontoon service list`, `pontoon app destroy`, `pontoon backup FILE`";
-    expect![[r#"
-        README.md:1: `pontoon app destroy`: 'destroy' is an old spelling
-        README.md:1: `pontoon backup FILE`: 'FILE' is an old spelling
-        README.md:1: `pontoon hosts`: 'hosts' is an old spelling
-        README.md:1: `pontoon service list`: 'service' is an old spelling"#]]
-    .assert_eq(&mistakes_in("README.md", page));
+fn synonyms_are_reported_except_in_the_changelog() {
+    let page = "`pontoon domain add`, `pontoon domain create`";
+    expect!["README.md:1: `pontoon domain add`: 'add' is a synonym of 'create'"]
+        .assert_eq(&mistakes_in("README.md", page));
     assert_eq!(mistakes_in("CHANGELOG.md", page), "");
 }

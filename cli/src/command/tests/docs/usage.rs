@@ -49,23 +49,15 @@ impl Usage {
         parse(&mut self.exact, &words).filter(is_bad_value).map_or(Ok(()), |error| Err(message(&error)))
     }
 
-    /// Released spellings still work, but nothing recommends them.
+    /// A synonym works, but the manual has one name for each command.
     pub(super) fn check_spelling(&self, words: &[String]) -> Result<(), String> {
-        /// Hidden, since only Pontoon itself runs them.
-        const INTERNAL: [&str; 2] = ["pre-receive", "pull"];
         let mut command = &self.exact;
         for word in words {
-            let is_old = match command.find_subcommand(word) {
-                Some(next) => {
-                    command = next;
-                    next.get_name() != word || (next.is_hide_set() && !INTERNAL.contains(&word.as_str()))
-                }
-                None if command.get_positionals().any(Arg::is_hide_set) && !word.starts_with("--") => true,
-                None => break,
-            };
-            if is_old {
-                return Err(format!("'{word}' is an old spelling"));
+            let Some(next) = command.find_subcommand(word) else { break };
+            if next.get_name() != word {
+                return Err(format!("'{word}' is a synonym of '{}'", next.get_name()));
             }
+            command = next;
         }
         Ok(())
     }

@@ -70,7 +70,7 @@ pub async fn add(session: &Session, args: &RemoteArgs) -> anyhow::Result<()> {
     let branch = git(&["symbolic-ref", "--short", "HEAD"], "").unwrap_or_default();
     let folder = git(&["rev-parse", "--show-prefix"], "").unwrap_or_default();
     let source = match client.send(call::show_git(&app)).await {
-        // For a push, compose files and released controllers have no such settings.
+        // For a push, compose files have no such settings.
         Ok(status) if status.compose => Default::default(),
         Err(error)
             if error.is_not_found() || matches!(error.code(), Some(ErrorCode::Invalid | ErrorCode::Forbidden)) =>

@@ -55,7 +55,6 @@ pub enum MemberVerb {
     /// List the members with their roles
     List(Name),
     /// Add somebody who has an account, or change their role
-    #[command(alias = "create")]
     Add {
         #[command(flatten)]
         name: Name,
@@ -86,7 +85,7 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Clone { name, to, with_data } => {
             let request = call::clone_project(&name.project, &CloneProject { to: to.clone(), with_data, detach: true });
-            let cloned = operation::accepted(client, client.send(request).await).await?;
+            let cloned = client.send(request).await?;
             operation::until_done(client, operation::started(cloned.operation)?).await?;
             Ok(output::print(format, &cloned, |cloned| describe(&to, cloned, with_data))?)
         }

@@ -211,9 +211,7 @@ pub(super) async fn create(
 ) -> anyhow::Result<Operation> {
     let client = &session.client;
     let service = CreateService { remove_if_failed: true, ..service };
-    let id = operation::started(
-        operation::accepted(client, client.send(call::create_service(&service)).await).await?.operation,
-    )?;
+    let id = operation::started(client.send(call::create_service(&service)).await?.operation)?;
     if let Some(own) = own {
         let uploading = deploy::start_build(client, &service.name, &own);
         if let Err(error) =

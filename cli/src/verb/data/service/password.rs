@@ -21,7 +21,7 @@ pub(super) async fn run(session: &Session, RotateArgs { service, keep_old }: Rot
     let client = &session.client;
     let name = &service.name;
     let answer = client.send(call::rotate_password(name, &RotatePassword { keep_old })).await;
-    operation::until_done(client, operation::started(operation::accepted(client, answer).await?.operation)?).await?;
+    operation::until_done(client, operation::started(answer?.operation)?).await?;
     let old = match keep_old {
         true => format!("The old one works until you run `pontoon db rotate-password {name}` again"),
         false => "The old one no longer works".to_owned(),

@@ -157,7 +157,7 @@ pub(super) async fn import(session: &Session, args: ImportArgs) -> anyhow::Resul
     }
     let takes_input = !matches!(source, ImportSource::Service(_));
     let answer = client.send(call::import_service(&name, &ImportService { source, replace })).await;
-    let id = operation::started(operation::accepted(client, answer).await?.operation)?;
+    let id = operation::started(answer?.operation)?;
     let Operation { started_at, undo, .. } = match takes_input {
         true => send_and_follow(client, &name, id, input).await?,
         false => operation::until_done(client, id).await?,

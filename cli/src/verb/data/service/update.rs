@@ -11,8 +11,7 @@ use super::{NameArg, find};
 use crate::client::Client;
 use crate::session::Session;
 use crate::verb::apps::exec;
-use crate::verb::builds::deploy;
-use crate::{operation, output, wait};
+use crate::{operation, output};
 
 #[derive(Debug, Args)]
 pub struct UpdateArgs {
@@ -88,15 +87,8 @@ pub(super) async fn enable_extension(session: &Session, args: ExtensionArgs) -> 
 }
 
 async fn update(client: &Client, name: &AppName, how: &UpdateService) -> anyhow::Result<()> {
-    let build = operation::accepted(client, client.send(call::update_service(name, how)).await).await?;
-    match build.operation {
-        Some(id) => operation::until_done(client, id).await.map(drop),
-        // A released controller has only started the build.
-        None => {
-            let on_interrupt = format!("the cluster continues to update {name}; see `pontoon ps --app {name}`");
-            wait::unless_interrupted(deploy::until_live(client, name, build), &on_interrupt).await.map(drop)
-        }
-    }
+    let started = client.send(call::update_service(name, how)).await?;
+    operation::until_done(client, operation::started(started.operation)?).await.map(drop)
 }
 
 /// Asks the image, so that it also works with the scripts of earlier versions.

@@ -220,10 +220,8 @@ pub(super) async fn follow(
         }
         if !matches!(action, VolumeAction::Snapshot | VolumeAction::Destroy | VolumeAction::Failover { .. }) {
             progress.now(&format!("starting {app} on {}", host(&data)));
-            // Released controllers do not list the apps.
-            let apps = if data.apps.is_empty() { std::slice::from_ref(app) } else { &data.apps };
-            let patience = if apps.len() > 1 { DEPENDENCY_TIMEOUT } else { Duration::ZERO };
-            for app in apps {
+            let patience = if data.apps.len() > 1 { DEPENDENCY_TIMEOUT } else { Duration::ZERO };
+            for app in &data.apps {
                 until_running(session, app, patience).await?;
             }
         }

@@ -43,7 +43,7 @@ impl Layout {
             (is_first && host.state == HostState::Up).then(|| (host.site.clone(), address))
         };
         Ok(Self {
-            // Only for advice, and old controllers lack the endpoint.
+            // Only for advice.
             has_backups: client.send(call::show_backups()).await.is_ok_and(|backups| backups.is_some()),
             voters: sites(votes),
             learners: sites(|one| one.role == ControllerRole::Learner),

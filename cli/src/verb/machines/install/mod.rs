@@ -51,7 +51,6 @@ type Roles = BTreeSet<MachineRole>;
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Install Pontoon on a machine over SSH and add it to the cluster; the first one creates the cluster
-    #[command(alias = "create")]
     Add(Box<add::AddArgs>),
     /// Drain a machine, remove all its roles from the cluster, and uninstall Pontoon from it
     Remove(remove::RemoveArgs),

@@ -17,7 +17,6 @@ use super::remote::Remote;
 use super::{Roles, WILDCARD_DNS, listed};
 use crate::args::{GlobalArgs, parse_duration};
 use crate::client::Client;
-use crate::client::released::lacks_endpoint;
 use crate::context::{Contexts, variables_set};
 use crate::error::Usage;
 use crate::progress::Progress;
@@ -144,11 +143,7 @@ async fn roles_to_remove(client: &Client, args: &RemoveArgs) -> anyhow::Result<R
 /// Refuses to remove the last controller that another machine, or this client, reaches.
 async fn check_not_needed(client: &Client, name: &str) -> anyhow::Result<()> {
     const NEXT: &str = "first add a machine that can be reached, with `pontoon machine add ADDRESS --roles controller`";
-    let needed = match client.send(call::show_network()).await {
-        // Released controllers do not relay.
-        Err(error) if lacks_endpoint(&error) => Vec::new(),
-        network => network?.needed_controllers,
-    };
+    let needed = client.send(call::show_network()).await?.needed_controllers;
     let needed_by = needed.iter().filter(|one| one.name == name).flat_map(|one| &one.needed_by);
     let cut_off = Vec::from_iter(needed_by.map(|machine| machine.name.as_str()).collect::<BTreeSet<_>>()).join(", ");
     ensure!(

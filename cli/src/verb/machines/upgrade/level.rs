@@ -1,22 +1,22 @@
-//! The feature level in an upgrade: what raises it, and whether there is a way back.
+//! The feature level in an upgrade: whether it is high enough, what raises it, and whether there is a way back.
 
-use anyhow::{bail, ensure};
-use pontoon_api::machines::early_raise;
+use anyhow::ensure;
 use pontoon_api::{Upgrade, call};
+use pontoon_model::{OLDEST_LEVEL, version};
 
-use crate::client::Client;
 use crate::output;
 use crate::session::Session;
 
-/// The cluster's own check, with the warning that controllers cannot give before they are upgraded.
-pub(super) async fn check(client: &Client) -> anyhow::Result<Upgrade> {
-    let mut upgrade = client.send(call::check_upgrade()).await?;
-    if let Some(warning) = early_raise::warning(upgrade.feature_level)
-        && !upgrade.warnings.contains(&warning)
-    {
-        upgrade.warnings.push(warning);
-    }
-    Ok(upgrade)
+/// Why this version cannot be installed on one machine after the other in a cluster at level `now`.
+pub(super) fn obstacle(now: u32) -> Option<String> {
+    let (own, previous) = (version::VERSION, version::PREVIOUS);
+    (now < OLDEST_LEVEL).then(|| {
+        format!(
+            "the cluster is at feature level {now}, and {own} runs only beside a finalized {previous}. If all machines \
+             run {previous}, run `pontoon upgrade --finalize` first. Otherwise stop Pontoon on all machines, install \
+             {own} on all, and start them again"
+        )
+    })
 }
 
 /// `previous` has each machine's name, and the level that its previous version reads, if that is known.
@@ -37,14 +37,7 @@ pub(super) fn check_way_back<'a>(
 
 pub(super) async fn finalize(session: &Session) -> anyhow::Result<()> {
     let before = session.client.send(call::check_upgrade()).await?.feature_level;
-    match session.client.send(call::finalize_upgrade()).await {
-        Err(error) if error.is_not_found() => {
-            bail!(
-                "a controller is older than 1.0, so the feature level stays {before}; `pontoon upgrade --check` shows which"
-            )
-        }
-        sent => sent?,
-    };
+    session.client.send(call::finalize_upgrade()).await?;
     let after = session.client.send(call::check_upgrade()).await?;
     let text = |after: &Upgrade| match after.feature_level {
         level if level == before => format!("the feature level is already {level}"),

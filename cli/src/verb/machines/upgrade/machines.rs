@@ -57,7 +57,10 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
     if ssh::is_dev_cluster(&controllers) {
         bail!("`pontoon dev` has no machines to upgrade; stop it with Ctrl-C, and start it with the other binary");
     }
-    let before = level::check(client).await?;
+    let before = client.send(call::check_upgrade()).await?;
+    if let Some(obstacle) = level::obstacle(before.feature_level).filter(|_| !args.back) {
+        bail!("nothing was changed: {obstacle}");
+    }
     let offer = match url {
         Some(url) => Some(Offer::open(&url, &before).await?),
         None => None,

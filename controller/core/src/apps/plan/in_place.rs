@@ -10,7 +10,6 @@ use std::time::Duration;
 use pontoon_model::{App, Deployment, HostName, HostState, Phase, Release, Servo, ServoId, ServoStatus};
 
 use super::rollout::{self, servos_of_deployment, servos_of_process};
-use crate::level::CAREFUL_DEPLOYS;
 use crate::planner::Draft;
 use crate::planner::op::Op;
 use crate::state::State;
@@ -27,8 +26,7 @@ pub(crate) fn is_wanted(draft: &Draft<'_>, app: &App, deployment: &Deployment) -
 }
 
 fn has_live_servos(state: &State, app: &App) -> bool {
-    state.feature_level() >= CAREFUL_DEPLOYS
-        && app.live.is_some_and(|live| servos_of_deployment(state, app, live.deployment).next().is_some())
+    app.live.is_some_and(|live| servos_of_deployment(state, app, live.deployment).next().is_some())
 }
 
 /// Continues with the current replacement, or begins the next one. The servos that have no predecessor come last.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use pontoon_model::{Deployment, HostState, Phase, Servo, ServoId, ServoStatus, Timestamp, WaitsFor};
 
-use crate::level::CAREFUL_DEPLOYS;
 use crate::planner::Draft;
 use crate::planner::op::Op;
 use crate::state::State;
@@ -17,9 +16,6 @@ pub const BEGUN_WITHIN: Duration = Duration::from_secs(30);
 pub const STARTED_WITHIN: Duration = Duration::from_secs(45 * 60);
 
 pub(crate) fn step(draft: &mut Draft<'_>) {
-    if draft.state.feature_level() < CAREFUL_DEPLOYS {
-        return;
-    }
     for id in draft.coming_up() {
         let Some(servo) = draft.state.servo(id).cloned() else { continue };
         if let Some(delay) = delay(&draft.state, &servo) {

@@ -234,11 +234,7 @@ fn make_room(draft: &mut Draft<'_>, app: &App, deployment: &Deployment, no_fit: 
     let timeout = draft.state.release(&app.name, deployment.release).map(|release| release.health.timeout);
     let room_comes_until = newest.plus(timeout.unwrap_or_default() + ROOM_COMES_WITHIN);
     // A one-off that has ended is only kept for its output.
-    let is_spent = |servo: &Servo| {
-        servo.one_off.is_some()
-            && matches!(servo.status, ServoStatus::Exited(_))
-            && draft.state.feature_level() >= crate::level::SPENT_ONE_OFFS
-    };
+    let is_spent = |servo: &Servo| servo.one_off.is_some() && matches!(servo.status, ServoStatus::Exited(_));
     let room_is_coming = draft.input.now < room_comes_until
         && draft.state.servos_of(&app.name).any(|servo| !servo.desired.is_run() && !is_spent(servo));
     if room_is_coming {

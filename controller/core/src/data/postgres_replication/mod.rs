@@ -262,7 +262,7 @@ pub fn is_home(state: &State, host: &Host) -> bool {
 
 /// Whether its agent can run a member.
 fn knows(host: &Host, layout: Layout) -> bool {
-    if layout == Layout::Three { host.has_level_5() } else { host.has_level_6() }
+    if layout == Layout::Three { !host.predates_groups() } else { !host.predates_two_members() }
 }
 
 /// Refuses unless a service on `first` could get all its members now.

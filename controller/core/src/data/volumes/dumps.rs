@@ -8,8 +8,7 @@ use crate::state::State;
 /// The running databases whose dump is due: for each snapshot on request, and for the first of a day, which is kept longest.
 pub fn due<'a>(state: &'a State, row: &'a VolumesRow, now: Timestamp) -> Vec<(&'a Servo, Database)> {
     let task = state.volume_task(&row.app).filter(|task| task.action == VolumeAction::Snapshot);
-    let is_able = state.host(&row.host).is_some_and(|host| host.has_level_6());
-    let Some(task) = task.filter(|_| is_able && !super::schedule(state, &row.app).without_dumps) else {
+    let Some(task) = task.filter(|_| !super::schedule(state, &row.app).without_dumps) else {
         return Vec::new();
     };
     let is_done =

@@ -23,7 +23,6 @@ use pontoon_model::{
 
 use super::commands::StartVolumeTask;
 use super::{adoption, rescue, volume_replica, wal_archive};
-use crate::level;
 use crate::outcome::Rejected;
 pub use crate::placement::total_memory;
 use crate::placement::{self, Refusal, RunsOn, Want, groups};
@@ -73,7 +72,7 @@ pub fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask> {
     let running = Vec::from_iter(running.map(|task| discriminant(&task.action)));
     let all = state.volumes().filter_map(|row| {
         let action = due(state, row, now)?;
-        let scheduled = action == VolumeAction::Snapshot && state.feature_level() >= level::SCHEDULED_SNAPSHOTS;
+        let scheduled = action == VolumeAction::Snapshot;
         Some(StartVolumeTask { scheduled, ..StartVolumeTask::new(row.app.clone(), action) })
     });
     let possible = all.filter(|task| !running.contains(&discriminant(&task.action)));
@@ -279,9 +278,9 @@ pub fn disposal(state: &State, Location { place, path }: &Location) -> Disposal 
     }
 }
 
-/// Whether the host can work with repositories and updates. Agents of earlier versions report no instance.
-pub fn has_updates(state: &State, host: &HostName) -> bool {
-    state.feature_level() >= level::VOLUME_UPDATES && state.host(host).is_some_and(|host| host.has_level_5())
+/// Whether the host can work with repositories and updates.
+pub(crate) fn has_updates(state: &State, host: &HostName) -> bool {
+    state.host(host).is_some_and(|host| !host.predates_groups())
 }
 
 pub(crate) fn takes_snapshots(state: &State, host: &Host) -> bool {
@@ -297,7 +296,7 @@ pub fn data_architecture<'a>(state: &'a State, app: &AppName) -> Option<&'a Arch
             || release.settings.volumes.values().any(|volume| volume.path.contains("/postgresql"))
     };
     let has_postgres = state.releases_with_volumes(app).any(|release| is_postgres(release));
-    if !has_postgres || state.feature_level() < level::DATA_ARCHITECTURE {
+    if !has_postgres || state.predates_data_architecture() {
         return None;
     }
     state.host(&state.volumes_of(app)?.host)?.facts.architecture.as_ref()

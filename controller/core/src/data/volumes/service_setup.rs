@@ -3,13 +3,12 @@
 use pontoon_model::{AppName, Runtime, ServiceSettings, ServiceSetup, Size};
 
 use crate::data::volume_replica;
-use crate::level::RULES;
 use crate::state::State;
 
 impl State {
     /// `None` unless it is a live service, and the feature level can store this.
     pub fn service_setup(&self, name: &AppName) -> Option<ServiceSetup> {
-        if self.feature_level() < RULES {
+        if self.predates_rules() {
             return None;
         }
         let (app, settings) = (self.app(name)?, &self.live_release(name)?.settings);

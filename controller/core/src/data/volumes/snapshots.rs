@@ -28,7 +28,7 @@ impl State {
         let before = self.copies_of(app).and_then(|copies| copies.retention);
         let schedule = volumes::schedule(self, app);
         let retention = Retention::following(before, schedule, self.header.time);
-        let is_recorded = self.feature_level() >= crate::level::TRASH;
+        let is_recorded = !self.predates_trash();
         let is_first = |copies: &Copies| copies.snapshots.iter().all(|known| known.location != snapshot.location);
         if snapshot.added.is_some() && self.copies_of(app).is_some_and(is_first) {
             // Only a backup of the cluster that knows a repository can restore from it. Fails if there is no backup target.
@@ -62,7 +62,7 @@ impl State {
             ));
             kept.extend(thinned(&copies.snapshots, retention.days, snapshot.at));
         });
-        if self.feature_level() >= crate::level::RULES {
+        if !self.predates_rules() {
             self.change_copies(app, |copies| {
                 renew_holds(copies, schedule);
                 kept.extend(held(copies, &kept, snapshot.at));

@@ -13,7 +13,7 @@ use pontoon_model::{
 use crate::apps::lifecycle::nothing_live;
 use crate::data::commands::{AdvanceVolumeTask, BeginImport, StartVolumeTask, TaskStep};
 use crate::data::{older_volumes, recovery, volume_replica, volumes, wal_archive};
-use crate::level::{CAREFUL_FAILOVER, LOCKS_FOLLOW_DATA, LOSSLESS_FAILOVER, STORED_STATE};
+use crate::level::{LOCKS_FOLLOW_DATA, STORED_STATE};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::placement::{self, RunsOn, Want};
 use crate::state::State;
@@ -50,7 +50,7 @@ impl State {
             }
             // Until it has halted the app, it has not found its replica. After the loss of all sites there is none.
             (VolumeAction::UseReplica { how: Takeover::Automatic, .. }, VolumeAction::Restore { .. }) => {
-                !task.halted && self.header.feature_level >= CAREFUL_FAILOVER
+                !task.halted && !self.predates_careful_failover()
             }
             _ => task.scheduled && !scheduled,
         }
@@ -228,7 +228,7 @@ impl State {
     /// Whether a failover must keep every write. It is decided once, because a later attempt finds the primary stopped.
     fn is_lossless(&self, primary: &AppName, required: bool) -> Result<bool, Rejected> {
         let refusal = match self.running_server_of(primary) {
-            _ if self.header.feature_level < LOSSLESS_FAILOVER => return Ok(false),
+            _ if self.predates_lossless_failover() => return Ok(false),
             None => format!("{primary} is not running, so its standby may lack the last writes"),
             Some(_) if self.service(primary).is_some_and(ServiceSettings::has_wal) => return Ok(true),
             Some(_) => format!("{primary} is not PostgreSQL, so Pontoon cannot check that its standby has all writes"),
@@ -490,7 +490,7 @@ impl State {
         self.set_aside(app, |name| moves || names.contains(name), &why, delete_at);
         if let Some(old) = &old
             && delete_at.is_none()
-            && self.has_step_results()
+            && !self.predates_step_results()
         {
             self.number_replaced(old, task, former_version);
         }

@@ -23,7 +23,7 @@ pub use warnings::warnings;
 /// As in a deploy of its project, all images are pulled before the first one starts.
 pub fn plan(state: &State, app: &AppName, author: Author) -> Result<Plan, Rejected> {
     state.image_build(app)?;
-    let mut apps = if state.has_step_results() { order::jobs_before(state, app, &author) } else { Vec::new() };
+    let mut apps = order::jobs_before(state, app, &author);
     apps.push(app.clone());
     let mut steps = Vec::from_iter(apps.iter().map(|app| Step::PullImage { app: app.clone() }));
     if state.volumes_of(state.data_owner(app)).is_some() {
@@ -120,7 +120,7 @@ pub(super) fn begin_restart(state: &State, operation: &Operation, app: &AppName)
 /// Whether a deployment would start nothing. It wakes an app that only sleeps.
 fn is_scaled_to_zero(state: &State, app: &AppName) -> bool {
     let Some((row, live)) = state.app(app).zip(state.live_release(app)) else { return false };
-    let starts = order::is_job(state, app) || (state.is_asleep(row) && state.has_step_results());
+    let starts = order::is_job(state, app) || state.is_asleep(row);
     !starts && live.processes.keys().all(|process| row.scale_of(process).count.total() == 0)
 }
 

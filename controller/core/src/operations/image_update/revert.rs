@@ -11,9 +11,10 @@ use pontoon_model::{
 
 use super::{jobs_run, order};
 use crate::data::commands::StartVolumeTask;
+use crate::migration;
 use crate::operations::commands::Advance;
 use crate::operations::next::{Next, wait};
-use crate::operations::{released, returning};
+use crate::operations::returning;
 use crate::state::State;
 
 /// After the failure. If the cluster had no leader for longer, the previous image may have served requests again.
@@ -29,9 +30,6 @@ pub(super) fn begin(state: &State, operation: &Operation, deployment: &Deploymen
     }
     let app = &deployment.app;
     let only = volumes_to_restore(state, app, operation.started_at)?;
-    if !state.has_step_results() && released::restored_volumes(state, app).as_ref() != Some(&only) {
-        return None;
-    }
     let action = VolumeAction::restore(snapshot_of(state, operation, app)?, None);
     let commands = vec![StartVolumeTask { only, ..StartVolumeTask::new(state.data_owner(app).clone(), action) }.into()];
     state.after(&commands).ok()?;
@@ -129,7 +127,7 @@ fn snapshot_of(state: &State, operation: &Operation, app: &AppName) -> Option<u3
         Some(StepResult::Snapshot(number)) => Some(number),
         _ => None,
     });
-    recorded.or_else(|| released::snapshot_of(state, operation, app))
+    recorded.or_else(|| migration::operations::snapshot_of(state, operation, app))
 }
 
 fn ended<'a>(state: &'a State, app: &'a AppName, task: u64) -> Option<&'a EndedTask> {
@@ -149,7 +147,7 @@ pub(super) fn what_is_left(state: &State, operation: &Operation, app: &AppName) 
     let by_hand =
         format!("`pontoon volume restore {number} --app {app}` goes back to the data from before the update{all}");
     Some(match begun.reverted.and_then(|task| ended(state, app, task)).map(|task| &task.error) {
-        Some(None) => format!(" and {}", released::restored_data(state, app, number)),
+        Some(None) => format!(" and {}", migration::operations::restored_data(state, app, number)),
         Some(Some(error)) => format!(", but its data was not restored: {error}. {by_hand}"),
         None => format!(" and its current data. If the new image has damaged that, {by_hand}"),
     })

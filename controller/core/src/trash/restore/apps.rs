@@ -194,7 +194,7 @@ fn name_is_taken() -> Rejected {
     Rejected::conflict("another one has that name now; add it again under a new name")
 }
 
-pub(in crate::trash) fn same_port(PortRow { app, process, port, settings, .. }: &PortRow) -> AddPort {
+pub(crate) fn same_port(PortRow { app, process, port, settings, .. }: &PortRow) -> AddPort {
     AddPort {
         app: app.clone(),
         process: process.clone(),

@@ -140,7 +140,7 @@ impl State {
         self.volumes_of(owner).is_some_and(|row| row.volumes.contains_key(name))
     }
 
-    pub(in crate::trash) fn restore_copies(&mut self, owner: &AppName, mut pruned: Copies) {
+    pub(crate) fn restore_copies(&mut self, owner: &AppName, mut pruned: Copies) {
         self.check_target_again_for(&pruned);
         self.change_copies(owner, |copies| {
             let numbers = copies.snapshots.iter().chain(&pruned.snapshots).map(|snapshot| snapshot.number);

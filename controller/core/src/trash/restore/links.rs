@@ -108,7 +108,7 @@ impl State {
     }
 
     /// A servo knows only the internal names that it was created with.
-    pub(in crate::trash) fn restart_for_links(&mut self, name: &AppName, notes: &mut Notes) {
+    pub(crate) fn restart_for_links(&mut self, name: &AppName, notes: &mut Notes) {
         match self.app(name).and_then(|app| Some((app.live?.release, app.deployment))) {
             Some((release, None)) => {
                 self.begin_deployment(name, release, Phase::Starting);

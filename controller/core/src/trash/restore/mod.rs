@@ -3,7 +3,7 @@
 //! It has two halves. [`State::returning`] shows a controller what the first one brings back, so that it can seal
 //! today's passwords and shared variables for the second.
 
-pub(super) mod apps;
+pub(crate) mod apps;
 mod data;
 mod links;
 mod project;
@@ -13,7 +13,6 @@ use pontoon_model::{AppName, Deleted, DeletionId, Link};
 
 use super::Notes;
 use super::commands::Undelete;
-use crate::level::RULES;
 use crate::outcome::Rejected;
 use crate::state::{State, Trashed};
 
@@ -35,7 +34,7 @@ pub struct ReturningLink {
 
 impl State {
     pub(crate) fn undelete(&mut self, command: &Undelete) -> Result<Notes, Rejected> {
-        if self.feature_level() < RULES {
+        if self.predates_rules() {
             return self.undelete_v6(command.deletion);
         }
         let Returning { apps, links, mut notes } = self.take_out(command.deletion)?;

@@ -81,7 +81,7 @@ impl State {
         }
     }
 
-    pub(in crate::trash) fn restore_members(&mut self, deletion: &Deletion, name: &ProjectName) {
+    pub(crate) fn restore_members(&mut self, deletion: &Deletion, name: &ProjectName) {
         for (email, role) in &deletion.members {
             if let Some(user) = self.users.get_mut(email) {
                 Arc::make_mut(user).roles.projects.insert(name.clone(), *role);

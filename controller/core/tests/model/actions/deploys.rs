@@ -22,9 +22,7 @@ fn flaw(dice: &mut Dice) -> Option<Flaw> {
 
 fn source(cluster: &mut Cluster, app: &AppName, program: Program, has_volume: bool) -> BuildSource {
     let mut build = cluster.programs.source(app, program, &["web", "tcp-mqtt"]);
-    if cluster.state.feature_level() >= pontoon_core::level::STORED_SETTINGS {
-        (build.settings.source, build.settings.purpose) = (Some(build.source), Some(BuildPurpose::Live));
-    }
+    (build.settings.source, build.settings.purpose) = (Some(build.source), Some(BuildPurpose::Live));
     let detected = if program.is_image { None } else { program.data_folder };
     build.settings.data_folders = Some(detected.into_iter().map(str::to_owned).collect());
     if has_volume {
@@ -137,9 +135,6 @@ fn last_source(cluster: &Cluster, dice: &mut Dice) -> Option<BuildSource> {
 
 /// Adds a volume, with or without a new build.
 pub fn store_settings(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
-    if cluster.state.feature_level() < pontoon_core::level::STORED_SETTINGS {
-        return None;
-    }
     let mut build = last_source(cluster, dice)?;
     build.settings.volumes.extend([volume("data", "/data")]);
     build.settings.in_place = Some(true);

@@ -113,9 +113,6 @@ pub fn damage_snapshot(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
 
 /// Only the serial goes back. `tests/older_disks.rs` is about the files.
 pub fn turn_disk_back(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
-    if cluster.state.feature_level() < level::SERIALS {
-        return None;
-    }
     let app = volume_owner(cluster, dice)?;
     let folders = Holder::source(cluster.state.volumes_of(&app)?).paths();
     cluster.send(NoteCopy { app: app.clone(), folders: folders.clone(), copy: LastCopy::at(9, CopyKind::Snapshot) });

@@ -1,8 +1,8 @@
 //! Removing things, and bringing them back.
 
+use pontoon_core::Rejected;
 use pontoon_core::command::*;
 use pontoon_core::operations::steps;
-use pontoon_core::{Rejected, level};
 
 use super::*;
 use crate::model::cluster::{person, services};
@@ -111,24 +111,21 @@ fn undelete(cluster: &mut Cluster, deletion: &Deletion) -> Option<()> {
     }
 }
 
-/// As in `controller/server/src/data/trash.rs`. Below the level of the rules, as version 1.0 did it.
+/// As in `controller/server/src/data/trash.rs`.
 fn restoring(cluster: &Cluster, deletion: &Deletion) -> Result<StartOperation, Rejected> {
     let (state, mut undelete) = (&cluster.state, Undelete::new(deletion.id));
     let (returning, restored) = state.returning(deletion.id)?;
-    if state.feature_level() >= level::RULES {
-        let trial = Cluster::around(restored);
-        for app in returning.apps.iter().filter_map(|app| trial.state.app(app)) {
-            undelete.variables.entry(app.name.clone()).or_default().shared =
-                shared_variables(&trial, &app.project_name());
-        }
-        for one in returning.links.iter().filter(|one| !one.is_replaced(&trial.state)) {
-            undelete
-                .variables
-                .entry(one.from.clone())
-                .or_default()
-                .urls
-                .extend(services::url(&trial, &one.name, &one.link));
-        }
+    let trial = Cluster::around(restored);
+    for app in returning.apps.iter().filter_map(|app| trial.state.app(app)) {
+        undelete.variables.entry(app.name.clone()).or_default().shared = shared_variables(&trial, &app.project_name());
+    }
+    for one in returning.links.iter().filter(|one| !one.is_replaced(&trial.state)) {
+        undelete
+            .variables
+            .entry(one.from.clone())
+            .or_default()
+            .urls
+            .extend(services::url(&trial, &one.name, &one.link));
     }
     state.preview_undelete(&undelete)?;
     let commands = vec![undelete.into()];

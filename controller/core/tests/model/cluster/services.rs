@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use pontoon_core::command::*;
-use pontoon_core::level;
 use pontoon_model::operations::Step;
 use pontoon_model::*;
 
@@ -28,7 +27,7 @@ fn recipe(cluster: &mut Cluster, app: &AppName, kind: &str) -> StepCommand {
         restore: Some("restore".into()),
         promote: Some("promote".into()),
         supports: [Capability::Transfer, Capability::PreviousPassword].into(),
-        revision: (cluster.state.feature_level() >= level::SERVICE_REVISIONS).then_some(ServiceSettings::REVISION),
+        revision: Some(ServiceSettings::REVISION),
     };
     if kind == ServiceSettings::VALKEY {
         service.supports.insert(Capability::Replicas);

@@ -65,7 +65,7 @@ impl Cluster {
     /// One thing at a time, so that people can act in between.
     pub(super) fn keep_target(&mut self) {
         let Some(row) = self.state.backups().cloned().filter(|_| self.state.is_target_open()) else { return };
-        if row.check.is_due(self.now) && self.state.feature_level() >= level::BACKUP_WRITERS {
+        if row.check.is_due(self.now) {
             self.check_target();
         } else if row.is_due(self.now) {
             self.make_backup(&row.target.url);

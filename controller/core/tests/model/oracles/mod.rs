@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use data::{check_imported_over, check_writers, note_disaster};
 pub use identities::Identity;
-use pontoon_core::{Command, State, check, level, rules};
+use pontoon_core::{Command, State, check, rules};
 use pontoon_model::operations::Operation;
 pub use replacing::may_replace_data;
 pub use rollbacks::{Chosen, check_data_rollback};
@@ -60,9 +60,7 @@ impl Findings {
 impl Cluster {
     /// `found` must be the same text for as long as a conflict lasts.
     pub fn breaks(&mut self, rule: Rule, found: String) {
-        if self.state.feature_level() < level::RULES {
-            self.findings.inherited.insert((rule, found));
-        } else if !self.findings.inherited.contains(&(rule, found.clone())) {
+        if !self.findings.inherited.contains(&(rule, found.clone())) {
             self.findings.add_at_any_level(rule, found);
         }
     }
@@ -103,9 +101,6 @@ pub fn after_step(cluster: &mut Cluster) {
     }
     for conflict in rules::conflicts(&state) {
         cluster.breaks(NO_CONFLICT, format!("{conflict:?}"));
-    }
-    if state.feature_level() < level::RULES {
-        rollbacks::note_unrecorded_urls(cluster, &state);
     }
     projects::check(cluster, &state);
     passwords::check(cluster, &state);

@@ -37,14 +37,6 @@ fn detached_urls(app: &App, release: &Release) -> Vec<String> {
     urls.filter(|(key, _)| !app.env.contains_key(*key)).map(|(key, _)| format!("{key} of {}", app.name)).collect()
 }
 
-/// Earlier levels do not record that a variable was that of an attachment, so a later rollback cannot know.
-pub fn note_unrecorded_urls(cluster: &mut Cluster, state: &State) {
-    for app in state.apps() {
-        let found = state.releases(&app.name).flat_map(|release| detached_urls(app, release));
-        cluster.findings.inherited.extend(found.map(|found| (NO_DETACHED_URL, found)));
-    }
-}
-
 /// What the person has said about how far to go back.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Chosen {

@@ -23,7 +23,6 @@ pub struct Item {
     names: BTreeSet<AppName>,
     /// Where its volumes were.
     hosts: BTreeSet<HostName>,
-    is_of_former_level: bool,
     /// How many servos of its project have gone with it.
     servos: u32,
     revocations: usize,
@@ -98,10 +97,10 @@ pub fn note_deletions(cluster: &mut Cluster, before: &State) {
         let stores = data::known(before).into_keys().filter(|store| !left.contains_key(store)).collect();
         let project = deletion.project.as_ref().and_then(|name| records.identities.of_project(name));
         let revocations = records.revoked_passwords.len();
-        let (is_of_former_level, epoch) = (state.feature_level() < pontoon_core::level::RULES, state.epoch());
+        let epoch = state.epoch();
         let servos_in = |state: &State| deletion.project.as_ref().map_or(0, |name| state.usage_of(name).servos);
         let servos = servos_in(before).saturating_sub(servos_in(state));
-        let item = Item { project, apps, stores, names, hosts, is_of_former_level, servos, revocations, epoch };
+        let item = Item { project, apps, stores, names, hosts, servos, revocations, epoch };
         records.trash.insert(deletion.id, item);
     }
 }
@@ -167,10 +166,7 @@ pub fn check_refusal(cluster: &mut Cluster, deletion: &Deletion, refusal: &Rejec
     };
     let is_in_use = |name: &AppName| {
         let is_other_group = state.group_named(name).is_some() && identities.of_owner(state, name) != item.project;
-        // Version 1.0 lets a group take the name of an app in the trash.
-        let is_taken = item.is_of_former_level && item.apps.contains_key(name) && state.group_named(name).is_some();
         is_other_group
-            || is_taken
             || state.apps_of_owner(name).iter().any(|app| state.app(app).is_some())
             || state.volume_task(name).is_some()
     };

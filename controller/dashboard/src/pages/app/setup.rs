@@ -23,9 +23,8 @@ impl Setup {
         let (variables, note) = super::variables::of_app(form)?;
         let mut setup =
             Self(SetUpApp { variables, settings: super::stored_settings::entered(form)?, ..SetUpApp::of(app) });
-        let mut warnings = source.notes.clone();
         let plan = match source.proposal.clone() {
-            Some(proposal) => setup.follow(form, app, proposal, &mut warnings)?,
+            Some(proposal) => setup.follow(form, app, proposal)?,
             None => Vec::new(),
         };
         let (fields, is_complete) = setup.ask_for_missing(form, source).await?;
@@ -45,7 +44,7 @@ impl Setup {
                 @for (name, command) in processes { (fact(&format!("Process {name}"), html! { code { (command) } })) }
             }
             @if !plan.is_empty() { p.hint { "Change the plan under More options." } }
-            (notices(Tone::Warning, &warnings))
+            (notices(Tone::Warning, &source.notes))
             (notices(Tone::Neutral, note))
             (notices(Tone::Bad, form.is_confirmed().then_some("A variable below is empty, or names no database.")))
             @for field in fields { (field) }
@@ -53,27 +52,13 @@ impl Setup {
     }
 
     /// Takes on what the form leaves of the proposal, and describes that.
-    fn follow(
-        &mut self,
-        form: &Submitted,
-        app: &AppName,
-        mut plan: Proposal,
-        warnings: &mut Vec<String>,
-    ) -> Answer<Vec<(String, String)>> {
+    fn follow(&mut self, form: &Submitted, app: &AppName, mut plan: Proposal) -> Answer<Vec<(String, String)>> {
         for (key, value) in &self.0.settings {
             super::stored_settings::check_has_effect(&plan.settings, key)?;
             plan.settings.insert(key.clone(), Setting { value: value.clone(), origin: SettingOrigin::Stored });
         }
         plan.secrets.retain(|name, _| !self.0.variables.contains_key(name));
         plan.databases.retain(|one| !form.is_on(NO_DATABASE) && !self.0.variables.contains_key(&one.variable));
-        if !plan.has_stored_settings {
-            warnings.extend(plan.databases.drain(..).map(|one| {
-                format!(
-                    "The app needs {} ({}). Below feature level 7, create and attach that on its Data page.",
-                    one.kind, one.because
-                )
-            }));
-        }
         if self.0.settings.contains_key(&SettingKey::Release) || !plan.databases.iter().any(|one| one.is_sql()) {
             plan.migration = None;
         }

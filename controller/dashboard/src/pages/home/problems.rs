@@ -38,9 +38,7 @@ fn remedy(problem: &Problem) -> Markup {
         | ControllerTiming
         | ControllerDiverged
         | ControllerNotVoting => ui::offer(Endpoint::ListControllers, "/hosts#controllers", "Open the controllers"),
-        SiteRelaysQuorum | ServosUnreachable | PlainBetweenSites => {
-            ui::offer(Endpoint::ShowNetwork, "/network", "Check the network")
-        }
+        SiteRelaysQuorum | ServosUnreachable => ui::offer(Endpoint::ShowNetwork, "/network", "Check the network"),
         HostSuspect | HostLost | HostDockerDown | HostFirewallFlushed | HostDiskLow | HostPortsOpen | HostCloned => {
             ui::offer(Endpoint::ListHosts, format!("/hosts/{}", problem.subject), "Open the host")
         }

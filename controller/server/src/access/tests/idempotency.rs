@@ -4,11 +4,9 @@ use axum::body::Body;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, Request};
 use pontoon_api::call;
-use pontoon_core::command;
 use serde_json::{Value, json};
 
 use crate::fixture::{Fixture, TOKEN, archive, parsed};
-use crate::rest::extract::Key;
 
 const KEY: u128 = 7;
 
@@ -53,13 +51,6 @@ async fn a_different_request_with_the_same_key_is_applied_and_a_retry_is_not() {
         assert_eq!(keyed(&api, TOKEN, "DELETE /v1/apps/shop", "").await.0, 200);
         assert_eq!(api.run(call::show_app(&parsed("shop"))).await.0, 404);
     }
-}
-
-#[tokio::test]
-async fn a_retry_of_a_request_from_before_the_upgrade_is_not_applied_again() {
-    let api = upgraded().await;
-    api.api.cluster.propose(Key::unscoped(KEY), command::CreateApp { name: "once".parse().unwrap() }).await.unwrap();
-    assert_eq!(keyed(&api, TOKEN, "POST /v1/apps", r#"{"name": "once"}"#).await.0, 200, "not a conflict");
 }
 
 #[tokio::test]

@@ -69,16 +69,6 @@ async fn a_first_build_waits_for_its_database_and_fails_without_it() {
 }
 
 #[tokio::test]
-async fn level_6_deploys_as_before_and_names_what_it_lacks() {
-    let api = Fixture::upgraded_from(6).await;
-    api.run(create_app("site")).await;
-    let build = deploy(&api, &[("index.html", "")]).await;
-    api.ok(TOKEN, call::cancel_build(&build.app, build.id)).await;
-    api.ok(TOKEN, call::retry_build(&build.app, build.id, &Default::default())).await;
-    assert!(api.ok(TOKEN, call::show_settings(&build.app)).await.unavailable.unwrap().contains("level 7"));
-}
-
-#[tokio::test]
 async fn no_note_asks_for_a_secret_that_the_plan_generates() {
     let api = new_app().await;
     let files = archive(&[("requirements.txt", ""), (".env.example", "SECRET_KEY=\nMAIL=")]);

@@ -7,7 +7,6 @@ use axum::response::IntoResponse;
 use pontoon_api::Changed;
 use pontoon_api::data::backups::{Backups, BackupsSet, SetBackups, TakeOver, is_same_url};
 use pontoon_core::data::{readiness, restorable};
-use pontoon_core::level;
 use pontoon_core::{State, command};
 use pontoon_model::{BackupTarget, BackupsRow, SecretPlace, StoredBackup};
 
@@ -82,15 +81,8 @@ pub(crate) async fn set(
     let mut access = Access { endpoint, region, access_key, secret_key, session_token, host_key };
     let target = Target::open(&url, &access).map_err(|error| ApiError::invalid(error.to_string()))?;
     access.host_key = in_time(&url, target.host_key()).await?;
-    if access.host_key.is_some() && before.feature_level() < level::RESCUE {
-        return Err(ApiError::conflict(level::refusal("a target on an SFTP server", level::RESCUE)));
-    }
-    let secret_key = match access.secret_key.clone() {
-        Some(secret) => {
-            Some(api.cluster.text_to_seal(&WithToken { secret, token: access.session_token.clone() }).await?)
-        }
-        None => None,
-    };
+    let token = access.session_token.clone();
+    let secret_key = access.secret_key.clone().map(|secret| WithToken { secret, token }.to_text());
     let checking = async {
         let deleted = target.check().await?;
         let errors = probe::ask(api.consensus.id(), &api.consensus.peers().others(), &url, &access).await?;

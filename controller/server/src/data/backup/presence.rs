@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use pontoon_core::State;
 use pontoon_core::command::NoteFence;
-use pontoon_core::{State, level};
 use pontoon_model::{BackupsRow, Place, Timestamp};
 use tokio::time::{sleep, timeout};
 
@@ -57,7 +57,7 @@ impl LeaderTask for Presence {
 impl Presence {
     async fn round(&self, before: Option<Streak>) -> Option<Streak> {
         let state = self.0.feed.snapshot();
-        let row = state.backups().filter(|_| state.feature_level() >= level::RESCUE)?;
+        let row = state.backups()?;
         let streak = Streak::extend(before, &row.target.url, self.0.feed.now());
         let renewed = timeout(MARK_EVERY, self.renew(&state, row, &streak)).await.ok()?;
         // The check of the target reports what lasts.

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use pontoon_core::State;
 use pontoon_core::command::{NoteKeptBackups, NoteStoredState, NoteTargetCheck};
 use pontoon_core::data::readiness;
-use pontoon_core::{State, level};
 use pontoon_kit::next_tick;
 use pontoon_model::{BackupsRow, Place, TargetFindings};
 use tokio::time::{Instant, timeout};
@@ -37,7 +37,7 @@ impl LeaderTask for TargetWatcher {
             let state = self.0.feed.snapshot();
             let (Some(row), Some(founding)) = (state.backups(), state.trust().founding()) else { continue };
             let is_due = Instant::now() >= due || row.check.is_due(self.0.feed.now());
-            if !is_due || state.feature_level() < level::BACKUP_WRITERS {
+            if !is_due {
                 continue;
             }
             let is_routine = row.check.findings == TargetFindings::default() && !row.check.is_due(self.0.feed.now());

@@ -69,17 +69,6 @@ impl Replicas {
         }
     }
 
-    /// Two members are a new feature, so they must not raise the level with the command that asks for them.
-    pub(super) async fn require_level(self, cluster: &Cluster, streams: bool) -> ApiResult<()> {
-        if streams {
-            return cluster.require_level(pontoon_core::level::SERVICE_REVISIONS, "a standby of Valkey").await;
-        }
-        if self.layout().is_none_or(|layout| layout == Layout::Three) {
-            return Ok(());
-        }
-        cluster.require_level(pontoon_core::level::TWO_MEMBERS, "PostgreSQL with 2 replicas").await
-    }
-
     pub(super) fn layout(self) -> Option<Layout> {
         if let Self::Members(layout) = self { Some(layout) } else { None }
     }
@@ -109,7 +98,6 @@ pub(crate) async fn set_replicas(
     body.stream |=
         has_members && service.kind == ServiceSettings::VALKEY && (body.replicas, body.failover) == (2, None);
     let replicas = Replicas::of(&service.kind, &body)?;
-    replicas.require_level(&api.cluster, body.stream).await?;
     let set = command::SetReplicated::new(app.clone(), replicas.layout());
     let replicated = set.replicated;
     let (of_volumes, mut then) = (volume_replica::wanted(&state, &app), None);

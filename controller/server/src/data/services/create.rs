@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use pontoon_api::SetScale;
 use pontoon_api::data::replication::SetReplicas;
 use pontoon_api::data::services::{AttachTo, ChangeLinks, CreateService, ForkedData, Kind};
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
 use pontoon_core::command::{self, StartOperation, StepCommand};
@@ -15,9 +14,7 @@ use pontoon_core::operations::steps::{self, NewService};
 use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
 use pontoon_model::operations::{Backup, Step};
-use pontoon_model::{
-    AppName, Digest, HostName, Layout, Link, MemoryBytes, PostgresVersion, ProjectName, ServiceSettings, ServiceSetup,
-};
+use pontoon_model::{AppName, Digest, HostName, Layout, Link, MemoryBytes, ProjectName, ServiceSettings, ServiceSetup};
 
 use super::recipes::{Additions, Recipe, extension_packages};
 use super::{credentials_of, find, random_password, runtime_of, settings_of, state_of};
@@ -38,10 +35,9 @@ use crate::rest::params::find_app;
 const MAX_PASSWORD: usize = 100;
 
 pub(super) async fn start(builder: &Builder, caller: &Caller, key: Key, body: &CreateService) -> ApiResult<Started> {
-    replicas_of(body)?.require_level(&builder.cluster, body.stream).await?;
-    check_version(&builder.cluster, body).await?;
-    let key = key.raising(early_raise_of(body));
-    let state = builder.cluster.state_for(key).await?;
+    replicas_of(body)?;
+    check_version(body)?;
+    let state = builder.cluster.state_to_seal_by().await?;
     if let Some(started) = started_before(&state, key)? {
         return Ok(started);
     }
@@ -72,26 +68,13 @@ pub(crate) async fn operation(
     Ok(StartOperation { plan, commands: Some(commands) })
 }
 
-async fn check_version(cluster: &Cluster, body: &CreateService) -> ApiResult<()> {
+fn check_version(body: &CreateService) -> ApiResult<()> {
     let Some(version) = body.version else { return Ok(()) };
     let kind = body.kind.as_deref().and_then(|kind| Kind::named(kind).ok());
     if kind.is_none_or(|kind| kind.name != ServiceSettings::POSTGRES) || body.data.is_some() {
         return Err(ApiError::invalid("only a new, empty PostgreSQL service has a choice of versions; leave it out"));
     }
-    if version.check().map_err(ApiError::invalid)? == PostgresVersion::DEFAULT {
-        return Ok(());
-    }
-    cluster.require_level(pontoon_core::level::SERVICE_REVISIONS, "another version of PostgreSQL").await
-}
-
-/// Version 0.2 created only plain services and standbys.
-fn early_raise_of(body: &CreateService) -> EarlyRaise {
-    let is_copy = body.like.is_some() || body.data.is_some();
-    let has_replicas = body.replicas.is_some_and(|count| count > 1);
-    if is_copy || has_replicas || body.project.is_some() || !body.extensions.is_empty() {
-        return EarlyRaise::ForkService;
-    }
-    EarlyRaise::CreateService
+    version.check().map(drop).map_err(ApiError::invalid)
 }
 
 /// The project of the new service, if the caller may create it there. `None` is `default`.
@@ -388,7 +371,7 @@ async fn parts(store: &BlobStore, state: &State, body: &CreateService) -> ApiRes
                 replica: replicas_of(body)?.of_volumes(),
                 packages: saved.into_iter().flat_map(extension_packages).cloned().collect(),
                 version,
-                revision: Additions::revision_in(state),
+                revision: Some(ServiceSettings::REVISION),
             };
             additions.add_extensions(kind, &body.extensions).map_err(ApiError::invalid)?;
             Some(Recipe::of(kind).store(store, &additions).await?)

@@ -1,7 +1,6 @@
 //! Enables an extension of PostgreSQL: installs it, has the server load it, and creates it.
 
 use pontoon_api::data::services::EnableExtension;
-use pontoon_core::level;
 use pontoon_core::operations::steps::{self, Extension};
 use pontoon_model::{AppName, PostgresVersion};
 
@@ -36,8 +35,7 @@ pub(super) async fn start(
     service: &AppName,
     EnableExtension { name, preload }: EnableExtension,
 ) -> ApiResult<Started> {
-    cluster.require_level(level::SERVICE_REVISIONS, "enabling an extension").await?;
-    let state = cluster.state_for(key).await?;
+    let state = cluster.state_to_seal_by().await?;
     if let Some(started) = started_before(&state, key)? {
         return Ok(started);
     }

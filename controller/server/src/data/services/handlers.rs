@@ -7,7 +7,6 @@ use pontoon_api::data::services::{
 };
 use pontoon_api::{Build, Changed};
 use pontoon_core::data::volume_replica;
-use pontoon_core::level;
 use pontoon_core::operations::steps;
 use pontoon_model::{AppName, Engine, Link};
 
@@ -89,8 +88,7 @@ pub(crate) async fn upgrade(
     Path(name): Path<AppName>,
     Json(UpgradeService { version, check }): Json<UpgradeService>,
 ) -> ApiResult<Applied<Changed>> {
-    cluster.require_level(level::SERVICE_REVISIONS, "an upgrade of PostgreSQL").await?;
-    let state = cluster.state_for(key).await?;
+    let state = cluster.state_to_seal_by().await?;
     if let Some(started) = started_before(&state, key)? {
         return Ok(started.into());
     }

@@ -1,7 +1,6 @@
 //! Starts the import of a dump into a service.
 
 use pontoon_api::data::services::ImportService;
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_core::operations::steps;
 use pontoon_model::AppName;
 use pontoon_model::accounts::Role;
@@ -21,8 +20,7 @@ pub(super) async fn start(
     name: &AppName,
     wanted: ImportService,
 ) -> ApiResult<Started> {
-    let key = key.raising(EarlyRaise::ImportService);
-    let state = cluster.state_for(key).await?;
+    let state = cluster.state_to_seal_by().await?;
     if let Some(started) = started_before(&state, key)? {
         return Ok(started);
     }

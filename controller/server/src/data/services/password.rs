@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
 use pontoon_core::command::{ChangeEnv, ChangeLinks, StepCommand};
@@ -30,8 +29,7 @@ pub(super) async fn start(
     name: &AppName,
     keep_old: bool,
 ) -> ApiResult<Started> {
-    let key = key.raising(EarlyRaise::RotatePassword);
-    let state = cluster.state_for(key).await?;
+    let state = cluster.state_to_seal_by().await?;
     if let Some(started) = started_before(&state, key)? {
         return Ok(started);
     }

@@ -9,7 +9,6 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::data::services::Kind;
-use pontoon_core::{State, level};
 use pontoon_model::{Digest, Failover, PostgresVersion, ServiceSettings, ServiceSetup};
 
 use crate::blobs::BlobStore;
@@ -36,10 +35,6 @@ pub(crate) struct Additions {
 }
 
 impl Additions {
-    pub(crate) fn revision_in(state: &State) -> Option<u32> {
-        (state.feature_level() >= level::SERVICE_REVISIONS).then_some(ServiceSettings::REVISION)
-    }
-
     pub(crate) fn add_extensions(&mut self, kind: Kind, extensions: &[String]) -> Result<(), String> {
         for name in extensions {
             if kind.name != ServiceSettings::POSTGRES {

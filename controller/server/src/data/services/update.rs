@@ -1,7 +1,6 @@
 //! Updates a service to the current built-in recipe. Its release is deployed like any other.
 
 use pontoon_api::data::services::{Kind, UpdateService};
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_core::State;
 use pontoon_core::command::{StageEnv, StepCommand};
 use pontoon_core::operations::steps;
@@ -32,8 +31,7 @@ pub(crate) struct Update<'a> {
 
 pub(crate) async fn start(builder: &Builder, caller: &Caller, key: Key, update: Update<'_>) -> ApiResult<Started> {
     let Update { service, how, replica, mut first, then } = update;
-    let key = key.raising(EarlyRaise::UpdateService);
-    let state = builder.cluster.state_for(key).await?;
+    let state = builder.cluster.state_to_seal_by().await?;
     if let Some(started) = started_before(&state, key)? {
         return Ok(started);
     }
@@ -64,7 +62,7 @@ pub(crate) async fn commands(
         refresh: if how.refresh { Some(now) } else { runtime.and_then(Runtime::refresh).map(str::to_owned) },
         replica,
         version: state.postgres_version(name),
-        revision: Additions::revision_in(state),
+        revision: Some(ServiceSettings::REVISION),
     };
     additions.add_extensions(kind, &how.extensions).map_err(ApiError::invalid)?;
     let mut commands = Vec::new();
@@ -85,11 +83,6 @@ async fn check_update(builder: &Builder, state: &State, name: &AppName, how: &Se
     };
     let kind = &settings_of(state, name)?.kind;
     let kind = Kind::ALL.into_iter().find(|known| known.name == kind).ok_or_else(|| own(""))?;
-    // Agents of earlier versions cannot refresh images.
-    let has_old_agent = how.refresh && state.hosts_that_belong().any(|host| !host.has_level_5());
-    if has_old_agent {
-        return Err(ApiError::conflict("some agents run an older Pontoon; upgrade them first"));
-    }
     let release = state.live_release(name);
     let release =
         release.ok_or_else(|| ApiError::conflict(format!("{name} has not started yet; wait until it is ready")))?;

@@ -40,7 +40,7 @@ impl Attempt<'_> {
         let row = || state.volumes_of(self.app).ok_or_else(|| io::Error::other("the volumes are gone"));
         let last = match action {
             VolumeAction::Snapshot | VolumeAction::Destroy => return self.take_snapshot(&state, row()?).await,
-            VolumeAction::Move { to: Some(to) } => self.move_to(&state, row()?, to).await?,
+            VolumeAction::Move { to: Some(to) } => self.move_to(row()?, to).await?,
             VolumeAction::UseReplica { how, .. } => self.use_replica(&state, row()?, *how).await?,
             VolumeAction::Import { volume, .. } => {
                 self.halt().await.map(|()| TaskStep::Copied([volume.clone()].into()))?
@@ -94,39 +94,31 @@ impl Attempt<'_> {
             .zip(server)
             .and_then(|(service, servo)| Some((service.kind.clone(), servo.id, service.dump.clone()?)));
         let place = volumes::snapshot_place(state, row);
-        let is_new = |host| volumes::has_updates(state, host);
-        if dump.is_none() && is_new(&row.host) && !matches!(&place, Place::Host(host) if !is_new(host)) {
-            return self.incremental_snapshot(state, row, place).await;
-        }
-        let (dump_of, transfer) = match dump {
-            Some((kind, servo, command)) => (Some(kind), Transfer::Dump { servo, command }),
-            None => (None, Transfer::Pack { app: self.app.clone(), folders: row.folders(), stopped: false }),
-        };
-        let base = match server.filter(|_| dump_of.is_some() && wal_archive::has_base_backups(state, self.app)) {
+        let Some((kind, servo, command)) = dump else { return self.incremental_snapshot(state, row, place).await };
+        let base = match server.filter(|_| wal_archive::has_base_backups(state, self.app)) {
             Some(server) => Some((server, self.copier.wal_start(server).await)),
             None => None,
         };
         let at = self.copier.feed.now();
-        let format = base.as_ref().map(|_| "base").or(dump_of.as_ref().map(|_| "dump")).unwrap_or("tar");
+        let format = if base.is_some() { "base" } else { "dump" };
         let location = self.snapshot_location(state, place.clone(), at, format);
         self.step(TaskStep::Reserve(vec![location.clone()])).await?;
         let expected = self.copier.size_of(row).await;
-        let data = self.copier.tunnels.open(&row.host, transfer).await?.into_bytes();
+        let data = self.copier.tunnels.open(&row.host, Transfer::Dump { servo, command }).await?.into_bytes();
         let (digest, size) = self.copier.store(&location, data, expected).await?;
         let volumes = row.volumes.keys().cloned().collect();
-        let mut snapshot = VolumeSnapshot { dump_of, ..VolumeSnapshot::new(at, location, size, digest, volumes) };
+        let mut snapshot =
+            VolumeSnapshot { dump_of: Some(kind), ..VolumeSnapshot::new(at, location, size, digest, volumes) };
         if let Some((server, start)) = base {
             snapshot.base = Some(self.copier.finish_base(server, start).await?);
         }
-        if snapshot.dump_of.is_some() {
-            let testing = async {
-                let host = volumes::loader_host(&self.copier.feed.snapshot(), self.app).map_err(io::Error::other)?;
-                self.load(self.copier.read(&snapshot).await?, &host).await
-            };
-            // It is kept all the same: the cause may be a lack of memory, and a dump can be repaired by hand.
-            snapshot.unverified = testing.await.err().as_ref().map(shortened);
-        }
-        if snapshot.dump_of.is_none() || snapshot.unverified.is_some() {
+        let testing = async {
+            let host = volumes::loader_host(&self.copier.feed.snapshot(), self.app).map_err(io::Error::other)?;
+            self.load(self.copier.read(&snapshot).await?, &host).await
+        };
+        // It is kept all the same: the cause may be a lack of memory, and a dump can be repaired by hand.
+        snapshot.unverified = testing.await.err().as_ref().map(shortened);
+        if snapshot.unverified.is_some() {
             drain(self.copier.read(&snapshot).await?).await?;
         }
         Ok(TaskStep::Stored(Box::new(snapshot)))
@@ -143,32 +135,10 @@ impl Attempt<'_> {
         Location { place, path }
     }
 
-    async fn move_to(&self, state: &State, row: &VolumesRow, to: &HostName) -> io::Result<TaskStep> {
-        let tunnels = &self.copier.tunnels;
-        let names: BTreeSet<String> = row.volumes.keys().cloned().collect();
-        let folders = self.reserve(to, &names).await?;
-        if volumes::has_updates(state, &row.host) && volumes::has_updates(state, to) {
-            return self
-                .hand_over(Copy {
-                    row,
-                    host: to,
-                    generation: self.number,
-                    exists: false,
-                    is_replica: false,
-                    seal: None,
-                })
-                .await;
-        }
-        self.copier.check_folders(&Holder::source(row)).await?;
-        let bytes = self.copier.size_of(row).await;
-        // First, so that the app is not stopped for a host that cannot take it.
-        let sink = tunnels.open(to, Transfer::Unpack { folders, bytes }).await?;
-        self.halt().await?;
-        let source = tunnels
-            .open(&row.host, Transfer::Pack { app: self.app.clone(), folders: row.folders(), stopped: true })
-            .await?;
-        send_to_host(source.into_bytes(), sink).await?;
-        Ok(TaskStep::Copied(names))
+    async fn move_to(&self, row: &VolumesRow, to: &HostName) -> io::Result<TaskStep> {
+        self.reserve(to, &row.volumes.keys().cloned().collect()).await?;
+        self.hand_over(Copy { row, host: to, generation: self.number, exists: false, is_replica: false, seal: None })
+            .await
     }
 
     /// Writes the restored data into new folders while the app runs, and returns the names of their volumes.
@@ -258,11 +228,7 @@ impl Attempt<'_> {
     }
 
     pub(super) async fn sync(&self, host: &HostName, folders: BTreeMap<String, String>) -> io::Result<()> {
-        // Older agents cannot do this, so the scripts of the built-in services sync too.
-        if self.copier.feed.look(|state| state.host(host).is_some_and(|host| host.has_level_6())) {
-            drain(self.copier.tunnels.open(host, Transfer::Sync { folders }).await?.into_bytes()).await?;
-        }
-        Ok(())
+        drain(self.copier.tunnels.open(host, Transfer::Sync { folders }).await?.into_bytes()).await
     }
 
     pub(super) fn folder(&self, name: &str) -> String {

@@ -12,7 +12,6 @@ use http::header::CONTENT_TYPE;
 use pontoon_api::Changed;
 use pontoon_api::data::volumes::Repository;
 use pontoon_api::query::{ImportQuery, SnapshotQuery};
-use pontoon_core::data::volumes;
 use pontoon_core::{State, command};
 use pontoon_model::{AppName, Digest, HostState, Location, Place, SnapshotFile, VolumeAction, VolumesRow};
 use pontoon_proto::Transfer;
@@ -147,7 +146,7 @@ async fn read(
         .map(|host| &host.name);
     // That host has had the key before.
     let own = |host: &&_| state.volumes_of(app).is_some_and(|row| row.host == **host);
-    let host = able.filter(|host| volumes::has_updates(state, host)).max_by_key(|host| (own(host), stores(host)));
+    let host = able.max_by_key(|host| (own(host), stores(host)));
     let host = host
         .ok_or_else(|| ApiError::conflict("no host that can read snapshots is up; see `pontoon host list`"))?
         .clone();

@@ -55,11 +55,6 @@ impl Copier {
         let state = self.feed.snapshot();
         let repository = state.copies_of(app).and_then(|copies| copies.repository(location));
         let password = self.password(app, repository.ok_or_else(|| io::Error::other("the snapshot is gone"))?)?;
-        if !volumes::has_updates(&state, host) {
-            return Err(io::Error::other(format!(
-                "{host} runs an older Pontoon, which cannot read this snapshot; upgrade it"
-            )));
-        }
         let mut store = match &location.place {
             Place::Host(host) => Store::Host(host, None),
             Place::Storage(url) => Store::Target(self.target(url)?.0),

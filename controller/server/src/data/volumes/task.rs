@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use pontoon_api::Changed;
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_core::State;
 use pontoon_core::command::{ForgetLeftover, StartVolumeTask};
 use pontoon_core::data::volumes::{self, Disposal};
@@ -19,7 +18,6 @@ use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::ApiResult;
 use crate::rest::extract::Key;
-use crate::rest::operation::as_operation;
 
 pub(super) const POLL: Duration = Duration::from_millis(500);
 /// While the state keeps changing.
@@ -55,10 +53,9 @@ pub(super) async fn start(
     action: VolumeAction,
 ) -> ApiResult<Applied<Changed>> {
     let state = cluster.feed.snapshot();
-    let is_lossless_failover = action == VolumeAction::Failover { lossless: true };
-    let key = if is_lossless_failover { key.raising(EarlyRaise::PromoteStandby) } else { key };
     let plan = steps::volume_task(&state, &app, action.clone(), caller.as_author());
-    let mut applied = cluster.change(key, as_operation(&state, plan, StartVolumeTask::new(app, action).into())).await?;
+    let commands = Some(vec![StartVolumeTask::new(app, action).into()]);
+    let mut applied = cluster.change(key, pontoon_core::command::StartOperation { plan, commands }).await?;
     applied.body.index = cluster.id_of_first_step(&applied.body).await?;
     Ok(applied)
 }

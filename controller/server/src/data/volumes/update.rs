@@ -3,10 +3,10 @@
 use std::io;
 use std::time::Duration;
 
+use pontoon_core::State;
 use pontoon_core::command::TaskStep;
 use pontoon_core::data::older_volumes::Holder;
 use pontoon_core::data::volume_replica;
-use pontoon_core::{State, level};
 use pontoon_model::{CollectMap, CopyKind, HostName, HostState, LastCopy, Replica, Takeover, VolumesRow, wire};
 use pontoon_proto::tunnels::STALL_TIMEOUT;
 use pontoon_proto::volumes::{CopyState, Folders, Grantor, Reading, Update};
@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::attempt::Attempt;
 use super::task::POLL;
 use super::{ATTEMPTS, Copier, RETRY};
-use crate::peers;
 use crate::sessions::send_to_host;
 
 /// A move stops its app once a pass has been this quick, or after this many.
@@ -103,25 +102,11 @@ impl Copier {
     }
 
     /// Returns once the copy grants no more leases. The tunnel ends when the copy can be used.
-    ///
-    /// If the copy's agent may be connected to a controller of version 0.3, which refuses a seal with a number, the copy loses its number.
     async fn seal(&self, copy: &mut Copy<'_>) -> io::Result<Tunnel> {
-        let (host, folders) = (copy.host, copy.folders());
-        let open = |number| self.tunnels.open(host, Transfer::Seal { folders: folders.clone(), number });
-        let mut opened = open(copy.seal).await;
-        if opened.is_err() && self.has_peer_of_0_3().await {
-            tracing::info!(%host, "a controller runs version 0.3, so this copy of volumes takes no more writes once it is sealed");
-            copy.seal = None;
-            opened = open(None).await;
-        }
-        let mut tunnel = opened?;
+        let mut tunnel =
+            self.tunnels.open(copy.host, Transfer::Seal { folders: copy.folders(), number: copy.seal }).await?;
         timeout(STALL_TIMEOUT, tunnel.receiver.data()).await??;
         Ok(tunnel)
-    }
-
-    async fn has_peer_of_0_3(&self) -> bool {
-        self.feed.look(State::feature_level) < level::CAREFUL_FAILOVER
-            && peers::any_is_below(level::CAREFUL_FAILOVER, self.own, &self.peers.others()).await
     }
 }
 
@@ -179,7 +164,7 @@ impl Attempt<'_> {
         let wants_changes = how == Takeover::Automatic || !state.host_is(&row.host, HostState::Up);
         if wants_changes && copy.seal.is_some() {
             let has_caught_up = self.catch_up_replica(&copy, lease_end).await;
-            if has_caught_up && state.feature_level() >= level::CAREFUL_FAILOVER {
+            if has_caught_up {
                 self.step(TaskStep::CaughtUp).await?;
             }
             self.seal_for_use(&mut copy).await?;

@@ -67,7 +67,13 @@ impl Controller {
         let leadership =
             watch::Sender::new(Leadership { leader: None, leading: false, term: 0, since: Instant::now() });
         let (mut tasks, stopping, log) = (Tasks::default(), CancellationToken::new(), Log::default());
-        let mut runner = Runner { tasks: &mut tasks, leadership: leadership.subscribe(), stopping: stopping.clone() };
+        let state = watch::channel(pontoon_core::State::default().at_level(pontoon_core::level::NEWEST).into()).1;
+        let mut runner = Runner {
+            tasks: &mut tasks,
+            feed: pontoon_consensus::StateFeed::of(state),
+            leadership: leadership.subscribe(),
+            stopping: stopping.clone(),
+        };
         works.iter().for_each(|work| runner.add(Probe(*work, log.clone())));
         Self { tasks, leadership, stopping, log }
     }

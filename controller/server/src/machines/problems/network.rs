@@ -5,22 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use pontoon_api::Controller;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
-use pontoon_core::{State, level};
+use pontoon_core::State;
 use pontoon_model::{Host, HostState, MachineRole, SiteName};
 
 use super::controllers::is_voter;
 use crate::machines::network::Graph;
 
-/// Machines that a message names.
-const MOST_NAMED: usize = 5;
-
 pub(crate) fn all(state: &State, controllers: &[Controller], graph: &Graph) -> Vec<Problem> {
     let hosts: Vec<&Host> = state.hosts().filter(|host| host.state == HostState::Up).map(|host| &**host).collect();
-    let balancers: Vec<_> = state.balancers().map(|row| (row.name.as_str(), &row.site)).collect();
     let mut problems: Vec<_> = graph.stuck_controllers().map(not_voting).collect();
     problems.extend(sites_that_relay_the_quorum(controllers, graph));
     problems.extend(unreachable_servos(&hosts, graph));
-    problems.extend(plain_between_sites(&hosts, &balancers, graph, state.feature_level()));
     problems
 }
 
@@ -79,30 +74,6 @@ fn unreachable_servos(hosts: &[&Host], graph: &Graph) -> Vec<Problem> {
         )
     };
     hosts.iter().filter(|host| is_reached.get(host.name.as_str()) == Some(&false)).map(problem).collect()
-}
-
-fn plain_between_sites(hosts: &[&Host], balancers: &[(&str, &SiteName)], graph: &Graph, level: u32) -> Option<Problem> {
-    let old_hosts = hosts.iter().filter(|host| host.facts.servo_ip.is_none());
-    let old_hosts = old_hosts.filter(|host| balancers.iter().any(|(_, site)| **site != host.site));
-    let old_balancers = balancers.iter().filter(|(name, _)| graph.released_balancers.contains(*name));
-    let old_balancers = old_balancers.filter(|(_, site)| hosts.iter().any(|host| host.site != **site));
-    let mut names: Vec<_> = (old_hosts.map(|host| format!("host {}", host.name)))
-        .chain(old_balancers.map(|(name, _)| format!("balancer {name}")))
-        .collect();
-    if names.len() > MOST_NAMED {
-        let more = names.split_off(MOST_NAMED).len();
-        names.push(format!("and {more} more"));
-    }
-    let message = format!(
-        "requests may cross sites in plain text, because these machines do not encrypt them yet: {}",
-        names.join(", ")
-    );
-    let problem = Problem::new(Warning, Kind::PlainBetweenSites, Problem::CLUSTER, message);
-    let step = match level < level::SERVO_IPS {
-        true => "upgrade them and all controllers: `pontoon upgrade`; if that is done, `pontoon upgrade --finalize`",
-        false => "upgrade them: `pontoon upgrade`",
-    };
-    (!names.is_empty()).then(|| problem.next_step(step))
 }
 
 #[cfg(test)]

@@ -82,11 +82,6 @@ fn describe(case: &Case<'_>, Place { written, in_servos, set_aside }: &Place<'_>
 
 pub(super) fn how_to_keep(case: &Case<'_>, written: &Written) -> String {
     let adopt = case.command("volume adopt");
-    if case.state.feature_level() < level::FINDINGS {
-        return "Add a volume under [volumes] in pontoon.toml. Until the upgrade is finalized it starts empty, so save \
-                the files with `pontoon cp` first"
-            .into();
-    }
     if case.state.feature_level() < level::ADOPTION {
         return format!("They stay set aside until you run `pontoon upgrade --finalize`. Then {adopt} keeps them");
     }

@@ -132,8 +132,7 @@ impl Case<'_> {
     }
 
     fn awaits_first_look(&self, servo: &Servo) -> bool {
-        let can_look = self.state.host(&servo.host).is_some_and(|host| host.facts.level >= level::FINDINGS);
-        can_look && servo.status.is_up() && self.observed(servo).is_none_or(|observed| observed.since.is_none())
+        servo.status.is_up() && self.observed(servo).is_none_or(|observed| observed.since.is_none())
     }
 
     fn symptoms_of(&self, servo: &Servo) -> Vec<Symptom> {

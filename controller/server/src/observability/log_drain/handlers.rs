@@ -43,7 +43,7 @@ pub(crate) async fn put(
 ) -> ApiResult<Applied<Changed>> {
     check_name("log drain", &name)?;
     let destination = check(&body).map_err(ApiError::invalid)?;
-    let destination = cluster.text_to_seal(&destination).await?;
+    let destination = destination.to_text();
     let add = |state: &State| {
         let drain = model::LogDrain {
             url: cluster.sealing.seal(state.trust(), &place(&name), &destination)?,

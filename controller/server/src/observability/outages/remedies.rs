@@ -48,7 +48,6 @@ fn can_stream(state: &State, app: &AppName) -> bool {
         postgres_replication::check_room(state, app, host, volumes::total_memory(state, app), Layout::Two).is_ok()
     };
     state.engine_of(app) == Engine::Valkey
-        && state.feature_level() >= pontoon_core::level::SERVICE_REVISIONS
         && state.replication_of(app).is_none()
         && volume_replica::wanted(state, app) != Some(Failover::Auto)
         && state.volumes_of(app).is_some_and(|row| has_room(&row.host))

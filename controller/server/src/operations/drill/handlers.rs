@@ -37,7 +37,7 @@ pub(crate) async fn start(
     key: Key,
     Path(site): Path<SiteName>,
 ) -> ApiResult<Applied<Changed>> {
-    let state = api.cluster.state_for_operation().await?;
+    let state = api.cluster.state_to_seal_by().await?;
     if let Some(started) = started_before(&state, key)? {
         return Ok(started.into());
     }

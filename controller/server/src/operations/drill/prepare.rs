@@ -6,8 +6,8 @@ use std::time::Duration;
 use pontoon_api::observability::outages::{Gap, Outage};
 use pontoon_api::problems::{Problem, ProblemKind, Severity};
 use pontoon_api::states::GapKind;
+use pontoon_core::State;
 use pontoon_core::state::host_names::default_host_of;
-use pontoon_core::{State, level};
 use pontoon_model::operations::Operation;
 use pontoon_model::operations::drill::{Drill, Probe, Probed};
 use pontoon_model::{Access, AppName, Engine, Member};
@@ -133,10 +133,7 @@ pub(super) fn drill(state: &State, prediction: &Outage) -> Drill {
         list.truncate(MOST_PROBES);
     }
     // All default names lead to the same addresses. The least affected app shows best what the DNS adds.
-    let mut visits = apps.last().and_then(|app| visits(state, prediction, app, pause(app)));
-    if state.feature_level() < level::DRILLS_BY_NAME {
-        unprobed.extend(visits.take().map(|probe| format!("{probe}, until `pontoon upgrade --finalize`")));
-    }
+    let visits = apps.last().and_then(|app| visits(state, prediction, app, pause(app)));
     let requests = apps.into_iter().map(|app| Probe::new(Probed::Requests(app.clone()), pause(app)));
     let commits = services.into_iter().map(|app| Probe::new(Probed::Commits(app.clone()), pause(app)));
     Drill {

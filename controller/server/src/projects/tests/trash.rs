@@ -80,7 +80,7 @@ async fn a_project_that_has_come_back_sees_no_events_of_its_namesake() {
 
 #[tokio::test]
 async fn status_names_an_old_password_and_the_trash_replaces_it_also_before_an_upgrade_is_finalized() {
-    let upgraded = Fixture::upgraded_from(6).await;
+    let upgraded = Fixture::upgraded_from(7).await;
     upgraded.add_host("nas", "attic").await;
     for api in [upgraded, super::cluster().await] {
         let site = parsed("site");

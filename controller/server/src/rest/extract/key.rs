@@ -7,13 +7,11 @@
 use axum::extract::{FromRef, FromRequestParts, Request};
 use http::request::Parts;
 use pontoon_api::access::permissions::REVISION_HEADER;
-use pontoon_api::machines::early_raise::EarlyRaise;
 use pontoon_core::State;
-use pontoon_core::level::SCOPED_KEYS;
 use pontoon_model::{Digest, IdempotencyKey};
 use serde_json::Value;
 
-use super::{read_all, state_at};
+use super::read_all;
 use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
@@ -51,28 +49,17 @@ pub(crate) struct Key {
     pub(in crate::rest) sender: Option<pontoon_model::TokenId>,
     /// What the changed settings must still have.
     pub(in crate::rest) revision: Option<Digest>,
-    pub(in crate::rest) raise: Option<EarlyRaise>,
 }
 
 impl Key {
     /// For changes that a retry may repeat.
     pub(crate) fn none() -> Self {
-        Self { given: None, sender: None, revision: None, raise: None }
-    }
-
-    /// Lets the request raise the feature level, where the cluster's previous version offered it.
-    pub(crate) fn raising(self, raise: EarlyRaise) -> Self {
-        Self { raise: Some(raise), ..self }
+        Self { given: None, sender: None, revision: None }
     }
 
     /// Releases and deployments then name the person.
     pub(crate) fn sent_by(self, caller: &Caller) -> Self {
         Self { sender: caller.user().map(|_| caller.token().id), ..self }
-    }
-
-    /// A key as controllers below [`SCOPED_KEYS`] use it: the same for every request.
-    pub(crate) fn unscoped(given: u128) -> Self {
-        Self { given: Some(given), ..Self::none() }
     }
 
     pub(crate) fn is_given(self) -> bool {
@@ -119,18 +106,6 @@ where
                 "this endpoint does not support Idempotency-Key; send the request without it",
             ));
         };
-        let api = Api::from_ref(shared);
-        // All attempts must use the same key: during an upgrade, one may go to an older controller, or be made before
-        // the level rises.
-        let is_upgraded = |state: &State| state.feature_level() >= SCOPED_KEYS;
-        if !api.cluster.feed.look(is_upgraded) {
-            // This controller may only be behind.
-            state_at(&api.cluster.feed, api.consensus.reads().index().await?).await?;
-        }
-        let unscoped = Self::unscoped(given);
-        match api.cluster.feed.look(|state| is_upgraded(state) && !unscoped.is_answered(state)) {
-            true => Ok(Self { given: Some(hash(given, &request.0)), ..key }),
-            false => Ok(Self { given: Some(given), ..key }),
-        }
+        Ok(Self { given: Some(hash(given, &request.0)), ..key })
     }
 }

@@ -61,7 +61,7 @@ pub(crate) async fn put(
     }
     template.check().map_err(ApiError::invalid)?;
     let secret = match secret {
-        Some(secret) => Some(api.cluster.text_to_seal(&WithToken { secret, token: session_token }).await?),
+        Some(secret) => Some(WithToken { secret, token: session_token }.to_text()),
         None => None,
     };
     let place = SecretPlace::Pool { name: name.clone() };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pontoon_consensus::{Proposer, StateFeed};
 use pontoon_core::command::{ChangePool, CreateApiToken, CreateJoinToken, RevokeMachine};
 use pontoon_core::placement::{Shortage, fits_elsewhere};
-use pontoon_core::{Command, State, level};
+use pontoon_core::{Command, State};
 use pontoon_kit::pki::{Fingerprint, JoinText, new_api_token};
 use pontoon_model::{
     CollectMap, Digest, HostName, HostState, MachineRole, PoolChange, PoolRow, PoolSettings, SecretPlace, Timestamp,
@@ -155,7 +155,7 @@ impl PoolKeeper {
         let pool = machines.pool;
         match machines.create(&name, &self.script(state, pool, &name).await?).await {
             Ok(id) => self.note(pool, PoolChange::Made { machine: name, id }, String::new()).await,
-            Err(ProviderError::SoldOut(error)) if state.feature_level() >= level::POOL_OPTIONS => {
+            Err(ProviderError::SoldOut(error)) => {
                 let why = format!("the provider has no such machine at the moment, so Pontoon will try again: {error}");
                 let why = if pool.was_told_lately(&why, self.feed.now()) { String::new() } else { why };
                 self.note(pool, PoolChange::SoldOut { error }, why).await

@@ -163,10 +163,7 @@ impl DnsUpdater {
     async fn record(&self, trouble: Option<DnsTrouble>) {
         let is_known = self.api.cluster.feed.look(|state| state.dns_trouble() == trouble.as_ref());
         let command = Command::from(NoteDnsFailover { trouble });
-        if !is_known
-            && command.level() <= self.api.cluster.feed.look(State::feature_level)
-            && let Err(error) = self.api.cluster.proposer.propose(command).await
-        {
+        if !is_known && let Err(error) = self.api.cluster.proposer.propose(command).await {
             tracing::debug!(%error, "the state of DNS failover was not committed");
         }
     }

@@ -45,7 +45,7 @@ pub(super) async fn check_returning_hosts(copier: &Copier) {
 fn due_checks(state: &State) -> Vec<(Check, Incarnation)> {
     let start_of = |name: &HostName| {
         let host = state.host(name)?;
-        (host.state == HostState::Up && host.facts.privileged && state.has_serials(name)).then_some(host.incarnation)
+        (host.state == HostState::Up && host.facts.privileged).then_some(host.incarnation)
     };
     let mut due = Vec::new();
     for row in state.volumes().filter(|row| state.older_volumes(&row.app).is_none()) {
@@ -68,9 +68,6 @@ impl Copier {
     }
 
     async fn ask_serial(&self, host: &HostName, transfer: Transfer) -> io::Result<FoundSerial> {
-        if !self.feed.look(|state| state.has_serials(host)) {
-            return Ok(FoundSerial::default());
-        }
         wire::decode(&self.ask_host(host, transfer).await?).map_err(io::Error::other)
     }
 }

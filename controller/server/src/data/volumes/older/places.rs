@@ -3,9 +3,9 @@
 use std::io;
 
 use pontoon_consensus::ProposeError;
+use pontoon_core::State;
 use pontoon_core::command::{NoteLosses, NoteNewerPlace, RaiseSerial};
 use pontoon_core::data::older_state;
-use pontoon_core::{State, level};
 use pontoon_model::{HostName, Place};
 use pontoon_proto::Transfer;
 use tokio::time::timeout;
@@ -27,18 +27,13 @@ impl Copier {
         }
         let refusal = older_state::refusal(place);
         tracing::error!(%place, found, "{refusal}");
-        if state.feature_level() >= level::SERIALS {
-            self.commit(NoteNewerPlace { place: place.clone() }).await?;
-        }
+        self.commit(NoteNewerPlace { place: place.clone() }).await?;
         Err(io::Error::other(refusal))
     }
 
     /// Like [`Self::check_place`], and from now on every earlier state fails that check.
     pub(crate) async fn claim_place(&self, place: &Place) -> io::Result<()> {
         self.check_place(place).await?;
-        if self.feed.look(State::feature_level) < level::SERIALS {
-            return Ok(());
-        }
         let index = match self.proposer.propose(RaiseSerial { place: place.clone() }.into()).await {
             Ok((_, index)) => index,
             // The state cannot change, and its backup matters all the more.

@@ -103,23 +103,6 @@ fn a_host_is_reported_if_every_balancer_that_tries_fails() {
 }
 
 #[test]
-fn released_machines_are_named_only_if_their_requests_can_cross_sites() {
-    let graph = Graph::new([NetworkReply { released_balancers: vec!["old".into()], ..NetworkReply::default() }]);
-    let (a, b) = ("a".parse().unwrap(), "b".parse().unwrap());
-    let (old, new) = (host("h1", "a", false), host("h2", "a", true));
-    let named = |hosts: &[&Host], balancers: &[_]| {
-        plain_between_sites(hosts, balancers, &graph, 5)
-            .map(|problem| problem.message.split_once(": ").unwrap().1.to_owned())
-    };
-    assert_eq!(named(&[&old, &new], &[("old", &a)]), None);
-    assert_eq!(named(&[&new], &[("new", &b)]), None);
-    assert_eq!(named(&[&old, &new], &[("old", &b), ("new", &a)]).unwrap(), "host h1, balancer old");
-
-    let step = |level| plain_between_sites(&[&old], &[("new", &b)], &graph, level).unwrap().next_step.unwrap();
-    assert!(step(4).contains("--finalize") && !step(5).contains("--finalize"));
-}
-
-#[test]
 fn a_controller_that_is_stuck_is_reported_although_it_is_no_member() {
     let mut stuck = machine(MachineRole::Controller, "c", Vec::new());
     stuck.presence.is_stuck_joining = true;

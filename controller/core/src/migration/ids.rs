@@ -8,13 +8,12 @@ use pontoon_model::{
     Timestamp,
 };
 
-use crate::level::RULES;
 use crate::rules::{domains, writers};
 use crate::state::{State, Trashed};
 
 impl State {
-    pub(crate) fn add_ids_and_permits(&mut self) {
-        self.change_trash(|rows| rows.header.feature_level = RULES);
+    pub(super) fn add_ids_and_permits(&mut self) {
+        self.change_trash(|rows| rows.header.feature_level = super::WITH_IDS);
         self.number_projects();
         self.number_apps();
         self.record_owners();
@@ -101,6 +100,14 @@ impl State {
             return self.project_id(name);
         }
         self.project_at(name, at).map(|project| project.id)
+    }
+
+    /// The project that had the name at that time, also if it is in the trash.
+    pub(super) fn project_at(&self, name: &ProjectName, at: Timestamp) -> Option<&Arc<Project>> {
+        let removal = Deleted::Project(name.clone());
+        let removed_since = self.trash.values().filter(|item| item.deletion.what == removal && item.deletion.at >= at);
+        let candidates = removed_since.filter_map(|item| item.rows.project(name)).chain(self.project(name));
+        candidates.filter(|project| project.created_at <= at).max_by_key(|project| project.created_at)
     }
 
     /// The last project that was removed until then, and has left data under this name.

@@ -2,23 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use pontoon_model::operations::{Cause, Operation, Step, Stop};
+use pontoon_model::operations::{Operation, Step};
 use pontoon_model::{AppName, Deployment};
 
 use crate::state::State;
 
-/// Leaves out what the cluster's level cannot hold.
-pub fn storable(state: &State, mut stop: Stop) -> Stop {
-    if let Stop::Failed { cause, .. } = &mut stop
-        && !state.has_step_results()
-    {
-        *cause = Cause::Other;
-    }
-    stop
-}
-
 /// The snapshot of an image update, by its time.
-pub(super) fn snapshot_of(state: &State, operation: &Operation, app: &AppName) -> Option<u32> {
+pub(crate) fn snapshot_of(state: &State, operation: &Operation, app: &AppName) -> Option<u32> {
     let (_, backup) = operation.taken().find(|(step, _)| matches!(step, Step::BackUp { .. }))?;
     let copies = state.copies_of(state.data_owner(app))?;
     let ended = copies.ended.iter().find(|ended| ended.id == backup.index)?.at;
@@ -27,12 +17,12 @@ pub(super) fn snapshot_of(state: &State, operation: &Operation, app: &AppName) -
 }
 
 /// Stands in for [`Operation::based_on`].
-pub(super) fn is_newer(deployment: &Deployment, operation: &Operation) -> bool {
+pub(crate) fn is_newer(deployment: &Deployment, operation: &Operation) -> bool {
     deployment.started_at > operation.started_at
 }
 
 /// The volumes that a failed update reports as restored; empty for all.
-pub(super) fn restored_volumes(state: &State, app: &AppName) -> Option<BTreeSet<String>> {
+fn restored_volumes(state: &State, app: &AppName) -> Option<BTreeSet<String>> {
     let others = state.apps_of_owner(state.data_owner(app)).into_iter().filter(|other| *other != app);
     let others = Vec::from_iter(others.filter_map(|other| state.live_release(other)));
     if !others.iter().any(|other| other.processes.keys().any(|process| state.is_reached(&other.app, process))) {
@@ -44,7 +34,7 @@ pub(super) fn restored_volumes(state: &State, app: &AppName) -> Option<BTreeSet<
 }
 
 /// That report. It is part of the state, so its wording is fixed.
-pub(super) fn restored_data(state: &State, app: &AppName, number: u32) -> String {
+pub(crate) fn restored_data(state: &State, app: &AppName, number: u32) -> String {
     let whose = match restored_volumes(state, app) {
         _ if state.apps_of_owner(state.data_owner(app)).len() == 1 => "",
         Some(only) if only.is_empty() => ", as do all other services of its project",

@@ -9,15 +9,15 @@ use pontoon_model::{
     ProjectName, Release, VolumesRow,
 };
 
-use super::Notes;
-use super::restore::apps::same_port;
 use crate::data::commands::SetReplicated;
 use crate::outcome::Rejected;
 use crate::state::{State, Trashed};
 use crate::traffic::commands::{AddDomain, SetAccess, SetTraffic};
+use crate::trash::Notes;
+use crate::trash::restore::apps::same_port;
 
 impl State {
-    pub(super) fn undelete_v6(&mut self, id: DeletionId) -> Result<Notes, Rejected> {
+    pub(crate) fn undelete_v6(&mut self, id: DeletionId) -> Result<Notes, Rejected> {
         let item = self.take_from_trash(id)?;
         let Trashed { deletion, rows } = &*item;
         if let Deleted::Project(name) = &deletion.what {
@@ -81,7 +81,7 @@ impl State {
     }
 
     /// Newest first. Whoever destroys an app often goes on to remove and prune its volumes.
-    pub(super) fn later_deletions_of_data_v6(&self, Trashed { deletion, rows }: &Trashed) -> Vec<DeletionId> {
+    fn later_deletions_of_data_v6(&self, Trashed { deletion, rows }: &Trashed) -> Vec<DeletionId> {
         let groups = rows.projects().filter_map(|project| Some(&project.group.as_ref()?.name));
         let owners = Vec::from_iter(rows.apps.keys().chain(rows.volumes.keys()).chain(groups));
         let is_of_it = |later: &&Deletion| match &later.what {

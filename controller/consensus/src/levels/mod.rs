@@ -1,6 +1,8 @@
-//! Raises the cluster's feature level to what all members support: at once in a new cluster, and after an upgrade a day later or when an
-//! admin says so. Followers ask the members too: a leader of an older version knows nothing of the command that needs the level, and
-//! cannot say who holds it back.
+//! Raises the cluster's feature level to what all members support: at once in a new cluster, and after an upgrade a day
+//! later or when an admin says so. Followers ask the members too: a leader of the previous version knows nothing of the
+//! command that needs the level, and cannot say who holds it back.
+
+mod migration;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +18,7 @@ use pontoon_proto::{DescribeRequest, Described};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use self::migration::Migration;
 use super::leadership::Leadership;
 use super::peers::Peers;
 use super::proposer::{ProposeError, Proposer};
@@ -36,11 +39,15 @@ const GRACE_PERIOD: Duration = Duration::from_secs(24 * 3600);
 #[derive(Debug, Clone, Default)]
 pub(super) struct LevelBlockers {
     why: Arc<ArcSwapOption<String>>,
+    migration: Migration,
 }
 
 impl LevelBlockers {
     /// Explains to a client why its command, which needs a higher level, is refused.
     pub(super) fn explain(&self, needed: u32, now: u32) -> String {
+        if migration::is_due(now) {
+            return self.migration.explain();
+        }
         let why = self.why.load_full();
         let why = why.as_ref().map_or("not all controllers have been asked yet", |why| why.as_str());
         format!("this needs feature level {needed} and the cluster is at {now}: {why}")
@@ -91,6 +98,7 @@ pub struct Levels {
     pub(super) feed: StateFeed,
     pub(super) peers: Peers,
     pub(super) proposer: Proposer,
+    pub(super) blockers: LevelBlockers,
 }
 
 impl Levels {
@@ -108,30 +116,9 @@ impl Levels {
         })
     }
 
-    /// Raises the level to `needed` and no further, unless a controller or one of `other_blockers` holds it back.
-    /// Returns an index from which the cluster has that level.
-    pub fn raise_to(&self, needed: u32, other_blockers: Vec<String>) -> BoxFuture<'_, Result<u64, ProposeError>> {
-        Box::pin(async move {
-            let (now, index) = self.feed.look(|state| (state.feature_level(), state.index()));
-            if now >= needed {
-                return Ok(index);
-            }
-            let blockers = [self.support(needed - 1).await.blockers, other_blockers].concat();
-            if blockers.is_empty() {
-                return self.raise(now, needed).await;
-            }
-            let reason = format!(
-                "it must raise the feature level from {now} to {needed}, which is held back by {}. Upgrade, start or \
-                 remove these machines, and try again; `pontoon upgrade --check` shows all versions",
-                blockers.join(", ")
-            );
-            Err(ProposeError::NeedsLevel { reason })
-        })
-    }
-
     /// Raises the level when that is due and this controller leads. Ends when this controller supports no higher level, or with the
     /// consensus.
-    pub(super) async fn run(self, mut leadership: watch::Receiver<Leadership>, blockers: LevelBlockers) {
+    pub(super) async fn run(self, mut leadership: watch::Receiver<Leadership>) {
         let mut backoff = Backoff::new(POLL_INTERVAL.0, POLL_INTERVAL.1);
         let mut grace = GracePeriod { since: Instant::now() };
         loop {
@@ -139,16 +126,21 @@ impl Levels {
             if now >= level::NEWEST {
                 return;
             }
+            if migration::is_due(now) {
+                self.migrate(now).await;
+                continue;
+            }
             let support = self.support(now).await;
             let left = grace.left(now, &support, Instant::now());
             let is_leading = leadership.borrow().leading;
             let why = match support.of_all() {
                 Err(why) => Some(why),
                 Ok(_) if !left.is_zero() => Some(format!("it {}", level::WHEN_IT_RISES)),
+                Ok(to) if to < level::OLDEST => Some("a controller is older than the previous version".into()),
                 Ok(_) if !is_leading => Some("all controllers support it, but the leader has not raised it yet".into()),
                 Ok(to) => self.raise(now, to).await.err().map(|error| error.to_string()),
             };
-            blockers.why.store(why.map(Arc::new));
+            self.blockers.why.store(why.map(Arc::new));
             let wait = backoff.wait_by(&mut runtime::rng());
             match timeout(wait, runtime::changed(&mut leadership)).await {
                 Ok(Ok(())) => backoff = Backoff::new(POLL_INTERVAL.0, POLL_INTERVAL.1),
@@ -168,17 +160,13 @@ impl Levels {
     }
 
     async fn support(&self, now: u32) -> Support {
-        // Learners count too: they apply the same entries.
-        let members: Vec<(u64, String)> = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.membership_config.nodes().map(|(id, peer)| (*id, peer.name.to_string())).collect()
-        };
-        let answers = join_all(members.iter().map(|(id, _)| self.ask(ControllerId(*id)))).await;
         let mut support = Support { level: level::NEWEST, highest: level::NEWEST, blockers: Vec::new() };
-        for ((_, name), answer) in members.iter().zip(answers) {
+        for (name, answer) in self.ask_members().await {
             let Some(Described { feature_level, version }) = answer else {
-                support.blockers.push(format!("controller {name} (it does not answer)"));
+                // A new cluster does nothing before, and has no version to go back to.
+                support
+                    .blockers
+                    .extend((now != level::FIRST).then(|| format!("controller {name} (it does not answer)")));
                 continue;
             };
             support.level = support.level.min(feature_level);
@@ -188,6 +176,16 @@ impl Levels {
             }
         }
         support
+    }
+
+    /// Learners count too: they apply the same entries.
+    async fn ask_members(&self) -> Vec<(String, Option<Described>)> {
+        let members: Vec<(u64, String)> = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.membership_config.nodes().map(|(id, peer)| (*id, peer.name.to_string())).collect()
+        };
+        join_all(members.into_iter().map(async |(id, name)| (name, self.ask(ControllerId(id)).await))).await
     }
 
     async fn ask(&self, id: ControllerId) -> Option<Described> {
@@ -217,10 +215,10 @@ mod tests {
             let support = Support { level: supported, highest: supported, blockers: Vec::new() };
             grace.left(level, &support, start + Duration::from_secs(hour * 3600)).as_secs() / 3600
         };
-        assert_eq!(hours_left(level::FIRST, 6, 0), 0, "a new cluster");
-        assert_eq!(hours_left(5, 6, 23), 1);
-        assert_eq!(hours_left(5, 5, 23), 24, "one has gone back");
-        assert_eq!(hours_left(5, 6, 46), 1);
-        assert_eq!(hours_left(5, 6, 47), 0);
+        assert_eq!(hours_left(level::FIRST, 8, 0), 0, "a new cluster");
+        assert_eq!(hours_left(7, 8, 23), 1);
+        assert_eq!(hours_left(7, 7, 23), 24, "one has gone back");
+        assert_eq!(hours_left(7, 8, 46), 1);
+        assert_eq!(hours_left(7, 8, 47), 0);
     }
 }

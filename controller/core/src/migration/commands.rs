@@ -1,4 +1,4 @@
-//! Commands of the first release that later ones replace. They are proposed only below feature level 4.
+//! Commands of version 0.1 that later ones have replaced.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,8 @@ use pontoon_model::{
     AppName, BlobRef, BuildId, BuildOutcome, HealthCheck, HostName, Language, Process, ProcessName, wire,
 };
 use serde::{Deserialize, Serialize};
+
+use crate::builds::commands::{BuildSource, EndBuild, RunSideRelease};
 
 /// Builds a stored source and deploys the result.
 #[wire(kind = 104, level = 1)]
@@ -43,4 +45,23 @@ pub struct ReportBuild {
     pub build: BuildId,
     /// A bundle named here is already stored on a majority of the controllers.
     pub outcome: BuildOutcome,
+}
+
+impl From<StartBuild> for BuildSource {
+    fn from(StartBuild { app, source, language, processes, health }: StartBuild) -> Self {
+        Self { app, source, language, processes, health, settings: Box::default(), beside: None }
+    }
+}
+
+impl From<StartSideBuild> for BuildSource {
+    fn from(StartSideBuild { app, source, language, processes, health, share, count }: StartSideBuild) -> Self {
+        let beside = Some(RunSideRelease { share, count });
+        Self { beside, ..StartBuild { app, source, language, processes, health }.into() }
+    }
+}
+
+impl From<ReportBuild> for EndBuild {
+    fn from(ReportBuild { host, build, outcome }: ReportBuild) -> Self {
+        Self { host, build, outcome, facts: Default::default() }
+    }
 }
