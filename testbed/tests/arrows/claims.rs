@@ -1,4 +1,4 @@
-//! Each claim of docs/security.md and docs/guarantees.md, and each bug in docs/fault-test.md, names its test.
+//! The tests that docs/security.md, docs/guarantees.md and testbed/README.md name must exist.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,8 +6,8 @@ use std::process::Command;
 #[test]
 fn the_tests_that_the_manual_names_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let pages = ["security", "guarantees", "fault-test"];
-    let text = pages.map(|page| std::fs::read_to_string(root.join(format!("docs/{page}.md"))).unwrap()).concat();
+    let pages = ["docs/security", "docs/guarantees", "testbed/README"];
+    let text = pages.map(|page| std::fs::read_to_string(root.join(format!("{page}.md"))).unwrap()).concat();
     let names = Vec::from_iter(text.split('`').skip(1).step_by(2).filter(|code| code.matches('_').count() > 3));
     assert!(names.len() > 20, "{names:?}");
     let mut grep = Command::new("grep");

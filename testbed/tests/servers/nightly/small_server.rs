@@ -1,5 +1,5 @@
 //! A server with 1 GB of memory and 10 GB of disk builds real apps while it serves one. It prints the figures of
-//! `docs/cluster/sizing.md`.
+//! `benches/README.md`.
 
 use std::process::Command;
 use std::time::Instant;
