@@ -55,21 +55,10 @@ impl From<Switch> for bool {
     }
 }
 
-/// Parses a duration: `90s`, `45m`, `12h`, `30d`, `2w`.
+/// Parses a duration of whole seconds, such as `90s`, `1h30m` or `2w`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let invalid = || format!("{text:?} is not a duration; write for example 12h or 30d");
-    let (number, unit) = text.split_at_checked(text.len().saturating_sub(1)).ok_or_else(invalid)?;
-    let seconds = match unit {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3_600,
-        "d" => 86_400,
-        "w" => 7 * 86_400,
-        _ => return Err(invalid()),
-    };
-    let digits = !number.is_empty() && number.bytes().all(|c| c.is_ascii_digit());
-    let number: u64 = digits.then(|| number.parse().ok()).flatten().ok_or_else(invalid)?;
-    number.checked_mul(seconds).map(Duration::from_secs).ok_or_else(invalid)
+    let time = humantime::parse_duration(text).ok().filter(|time| time.subsec_nanos() == 0);
+    time.ok_or_else(|| format!("{text:?} is not a duration in whole seconds; write for example 12h or 30d"))
 }
 
 /// Parses the domain below which apps get their default host names.
@@ -134,10 +123,10 @@ mod tests {
 
     #[test]
     fn times_are_a_number_and_a_unit() {
-        for (text, seconds) in [("90s", 90), ("45m", 2_700), ("12h", 43_200), ("30d", 2_592_000), ("2w", 1_209_600)] {
+        for (text, seconds) in [("90s", 90), ("45m", 2_700), ("1h30m", 5_400), ("30d", 2_592_000), ("2w", 1_209_600)] {
             assert_eq!(parse_duration(text), Ok(Duration::from_secs(seconds)), "{text}");
         }
-        for bad in ["", "s", "30", "1.5h", "-1d", "1y", "1é", "99999999999999999w"] {
+        for bad in ["", "s", "30", "500ms", "-1d", "1é", "99999999999999999w"] {
             assert!(parse_duration(bad).is_err(), "{bad}");
         }
     }

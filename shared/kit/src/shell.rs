@@ -2,12 +2,8 @@
 
 /// Quotes an argument for a shell, if necessary.
 pub fn quoted(argument: &str) -> String {
-    let plain = |c: u8| c.is_ascii_alphanumeric() || b"-_./:=@%+,".contains(&c);
-    if !argument.is_empty() && argument.bytes().all(plain) {
-        argument.to_owned()
-    } else {
-        format!("'{}'", argument.replace('\'', r"'\''"))
-    }
+    // Only a zero byte cannot be quoted, and no command could have one.
+    shlex::try_quote(argument).unwrap_or_default().into_owned()
 }
 
 /// The line that runs a program with its arguments.

@@ -3,45 +3,22 @@
 use std::borrow::Cow;
 use std::io;
 
+use encoding_rs::UTF_8;
+
 /// Decodes text, and says where it is invalid.
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
-    match unicode(bytes) {
-        Unicode::Wide(units) => String::from_utf16(&units).map_err(|_| invalid("it is not valid UTF-16")),
-        Unicode::Bytes(text) => std::str::from_utf8(text).map(str::to_owned).map_err(|error| {
-            let line = 1 + text[..error.valid_up_to()].iter().filter(|byte| **byte == b'\n').count();
-            invalid(&format!("it is not valid UTF-8 at line {line}; save it as UTF-8"))
-        }),
+    let (text, encoding, is_invalid) = UTF_8.decode(bytes);
+    if !is_invalid {
+        return Ok(text.into_owned());
     }
+    let line = 1 + text.chars().take_while(|c| *c != char::REPLACEMENT_CHARACTER).filter(|c| *c == '\n').count();
+    let why = format!("it is not valid {} at line {line}; save it as UTF-8", encoding.name());
+    Err(io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
 /// Decodes text; what is invalid becomes U+FFFD.
 pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
-    match unicode(bytes) {
-        Unicode::Wide(units) => Cow::Owned(String::from_utf16_lossy(&units)),
-        Unicode::Bytes(text) => String::from_utf8_lossy(text),
-    }
-}
-
-/// Without the byte-order mark.
-enum Unicode<'a> {
-    Bytes(&'a [u8]),
-    Wide(Vec<u16>),
-}
-
-fn unicode(bytes: &[u8]) -> Unicode<'_> {
-    let wide = |text: &[u8], unit: fn([u8; 2]) -> u16| {
-        Unicode::Wide(text.chunks(2).map(|pair| unit([pair[0], pair.get(1).copied().unwrap_or_default()])).collect())
-    };
-    match bytes {
-        [0xff, 0xfe, text @ ..] => wide(text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => wide(text, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, text @ ..] => Unicode::Bytes(text),
-        text => Unicode::Bytes(text),
-    }
-}
-
-fn invalid(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, why)
+    UTF_8.decode(bytes).0
 }
 
 #[cfg(test)]

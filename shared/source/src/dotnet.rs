@@ -7,9 +7,9 @@ use crate::inspect::Inspection;
 use crate::inspect::read_files::{DOTNET_PROPERTIES, is_dotnet_project};
 use crate::note::listed;
 use crate::rules::{Rules, Web};
-use crate::shell::quoted;
 use crate::versions::Wanted;
 use crate::xml;
+use pontoon_kit::shell::quoted;
 
 pub(super) const RULES: Rules =
     Rules { language: "dotnet", manifests: &["*.csproj", "*.fsproj", "*.sln", "*.slnx"], files: &[], version, web };

@@ -47,7 +47,6 @@ mod rules;
 mod rust;
 mod schedule;
 pub mod secrets;
-mod shell;
 mod site;
 mod steps;
 mod stored;

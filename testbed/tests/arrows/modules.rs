@@ -71,7 +71,7 @@ const AGENT: &[&[&str]] = &[
 /// The modules of `shared/source`, lowest first.
 const SOURCE: &[&[&str]] = &[
     // What knows nothing of a source.
-    &["error", "note", "evidence", "history", "path", "shell", "xml", "dotenv", "domain", "schedule", "migrations"],
+    &["error", "note", "evidence", "history", "path", "xml", "dotenv", "domain", "schedule", "migrations"],
     // Reading archives, and the files of other tools.
     &["secrets", "procfile", "inspect", "archive", "misnamed", "ignore_rules", "packed", "compose", "templates"],
     // What languages build on.

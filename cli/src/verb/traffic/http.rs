@@ -11,7 +11,7 @@ use pontoon_model::{AppName, CollectMap, MemoryBytes};
 use serde_json::{Value, json};
 
 use super::{access, routes};
-use crate::args::{AppArg, Format, parse_duration};
+use crate::args::{AppArg, Format};
 use crate::error::Usage;
 use crate::output::{self, table};
 use crate::session::{Session, app_of};
@@ -262,18 +262,9 @@ impl Kind {
 }
 
 fn millis(text: &str) -> Result<u64, String> {
-    let digits = |text: &str| !text.is_empty() && text.bytes().all(|c| c.is_ascii_digit());
-    if text == "0" {
-        return Ok(0);
-    }
-    match text.strip_suffix("ms").filter(|number| digits(number)) {
-        Some(number) => number.parse().map_err(|_| format!("{text:?} is too long a duration")),
-        None => {
-            let time = parse_duration(text)
-                .map_err(|_| format!("{text:?} is not a duration; write for example 500ms or 10s"))?;
-            u64::try_from(time.as_millis()).map_err(|_| format!("{text:?} is too long a duration"))
-        }
-    }
+    let time = humantime::parse_duration(text).ok().filter(|time| time.subsec_nanos() % 1_000_000 == 0);
+    let time = time.ok_or_else(|| format!("{text:?} is not a duration; write for example 500ms or 10s"))?;
+    u64::try_from(time.as_millis()).map_err(|_| format!("{text:?} is too long a duration"))
 }
 
 fn show(traffic: &Traffic) -> String {

@@ -7,7 +7,7 @@ use super::manager::{Kind, Manager};
 use crate::error::SourceError;
 use crate::inspect::Inspection;
 use crate::node::package::Package;
-use crate::shell::quoted;
+use pontoon_kit::shell::quoted;
 
 /// The scripts that run during an installation, in their order.
 const LIFECYCLE: [&str; 7] =
