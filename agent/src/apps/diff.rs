@@ -150,8 +150,7 @@ fn action_for(spec: &ServoSpec, have: Option<&Container>, now: Timestamp) -> Opt
 
 /// The backoff after `crashes` in a row (at least one).
 pub fn restart_wait(crashes: u32) -> Duration {
-    let doublings = crashes.saturating_sub(1).min(16);
-    RESTART_FIRST.saturating_mul(1 << doublings).min(RESTART_MOST)
+    pontoon_model::backoff(crashes, RESTART_FIRST, RESTART_MOST)
 }
 
 #[cfg(test)]

@@ -146,8 +146,7 @@ impl Servo {
         let forgotten = u32::try_from(quiet / FORGOTTEN_AFTER.as_millis() as u64).unwrap_or(u32::MAX);
         let count = |failures: u32| Some(failures.saturating_sub(forgotten).saturating_add(1));
         let before = self.failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count).unwrap_or_default();
-        let doubled = before.saturating_sub(forgotten).min(LONGEST_AVOIDANCE.as_secs().ilog2() + 1);
-        let avoidance = (FIRST_AVOIDANCE * 2_u32.pow(doubled)).min(LONGEST_AVOIDANCE);
+        let avoidance = pontoon_model::backoff(count(before).unwrap_or_default(), FIRST_AVOIDANCE, LONGEST_AVOIDANCE);
         self.avoided_until.store(now + avoidance.as_millis() as u64, Ordering::Relaxed);
         tracing::debug!(servo = %self.id, address = %self.address, "{failure}: avoided for {avoidance:?} or until it is healthy");
         !self.being_checked.swap(true, Ordering::Relaxed)

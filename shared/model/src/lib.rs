@@ -9,6 +9,7 @@ extern crate self as pontoon_model;
 mod access;
 pub mod accounts;
 mod apps;
+mod backoff;
 mod base;
 mod builds;
 mod data;
@@ -37,6 +38,7 @@ pub use apps::settings::{CanaryPlan, OtherArchitecture, PlacementRules, PreviewP
 pub use apps::side_release::{SideRelease, SideReleaseOrigin, SideReleasesRow};
 pub use apps::stored_settings::{Setting, SettingKey, SettingOrigin, StoredSettings, check_stored_settings};
 pub use apps::undo::{Previous, Undo, UndoRow};
+pub use backoff::backoff;
 pub use base::architecture::Architecture;
 pub use base::collect::CollectMap;
 pub use base::digest::{BlobRef, Digest};

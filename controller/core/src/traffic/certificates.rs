@@ -76,8 +76,7 @@ pub fn wait_after(failures: u32) -> Duration {
     let [first, second] = FIRST_WAITS;
     match failures {
         0 | 1 => first,
-        2 => second,
-        more => second.saturating_mul(2u32.saturating_pow(more - 2)).min(LONGEST_WAIT),
+        more => pontoon_model::backoff(more - 1, second, LONGEST_WAIT),
     }
 }
 

@@ -202,8 +202,8 @@ impl BackupsRow {
         let BackupProgress { asked, last, trouble, .. } = &self.progress;
         let begun = |at: Timestamp| asked.is_some_and(|asked| asked > at);
         if let Some(trouble) = trouble {
-            let pause = FIRST_PAUSE.saturating_mul(2u32.saturating_pow(trouble.failures.saturating_sub(1)));
-            return begun(trouble.at) || now.since(trouble.at) >= pause.min(LONGEST_PAUSE);
+            let pause = crate::backoff(trouble.failures, FIRST_PAUSE, LONGEST_PAUSE);
+            return begun(trouble.at) || now.since(trouble.at) >= pause;
         }
         last.as_ref().is_none_or(|last| begun(last.at) || now.since(last.at).as_secs() >= self.target.every_s)
     }

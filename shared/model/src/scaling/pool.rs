@@ -207,7 +207,7 @@ impl PoolRow {
     /// Whether the provider may be asked for a machine again.
     pub fn may_create(&self, now: Timestamp) -> bool {
         self.trouble.as_ref().is_none_or(|trouble| {
-            let pause = Duration::from_secs(60).saturating_mul(2u32.saturating_pow(trouble.failures));
+            let pause = crate::backoff(trouble.failures.saturating_add(1), Duration::from_secs(60), Duration::MAX);
             !self.has_given_up() && now.since(trouble.at) >= pause
         })
     }

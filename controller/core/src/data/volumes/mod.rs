@@ -149,8 +149,8 @@ pub(crate) fn backs_off(state: &State, app: &AppName, action: &VolumeAction, now
     let Some(last) = copies.failures(action).next() else { return false };
     let host = state.volumes_of(app).and_then(|row| state.host(&row.host));
     let has_returned = host.is_some_and(|host| host.registered_at > last.at);
-    let doublings = if has_returned { 0 } else { copies.failures(action).skip(1).count().min(6) };
-    now.since(last.at) < FIRST_BACKOFF * (1 << doublings)
+    let failures = if has_returned { 1 } else { copies.failures(action).count() as u32 };
+    now.since(last.at) < pontoon_model::backoff(failures, FIRST_BACKOFF, 64 * FIRST_BACKOFF)
 }
 
 /// When the backup target should get what it lacks. Only an empty new volume waits; all other data goes there at once.

@@ -130,7 +130,7 @@ fn is_due(hook: &Webhook, now: Timestamp) -> bool {
 }
 
 fn pause_after(failures: u32) -> Duration {
-    FIRST_PAUSE.saturating_mul(2u32.saturating_pow(failures.saturating_sub(1))).min(LONGEST_PAUSE)
+    pontoon_model::backoff(failures, FIRST_PAUSE, LONGEST_PAUSE)
 }
 
 #[derive(Debug, PartialEq, Eq)]

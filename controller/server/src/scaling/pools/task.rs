@@ -134,7 +134,7 @@ impl PoolKeeper {
         known.failures = if listed.is_ok() { 0 } else { known.failures + 1 };
         let pause = match known.failures {
             0 => LIST_EVERY,
-            failures => CHECK_EVERY.saturating_mul(2u32.saturating_pow(failures - 1)).min(LONGEST_PAUSE),
+            failures => pontoon_model::backoff(failures, CHECK_EVERY, LONGEST_PAUSE),
         };
         known.next_list = Some((now.plus(pause), pool.settings.clone()));
         let error = match &listed {

@@ -82,7 +82,7 @@ impl Failure {
             Self::Unproven { .. } => wait_after(failures),
             Self::Refused(problem) if is(problem, "rateLimited") => retry_after.unwrap_or(RATE_LIMITED_WAIT),
             Self::Refused(_) if !self.is_temporary() => wait_after(failures),
-            _ => FIRST_WAIT.saturating_mul(2u32.saturating_pow(failures.saturating_sub(1))).min(MAX_WAIT),
+            _ => pontoon_model::backoff(failures, FIRST_WAIT, MAX_WAIT),
         };
         own.max(retry_after.unwrap_or_default())
     }
