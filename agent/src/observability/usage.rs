@@ -100,11 +100,6 @@ impl Meter {
     fn add_observations(&self, usage: &mut HostUsage) {
         usage.observed = self.observations.borrow().clone();
         usage.set_aside = self.shelf.list();
-        let surely_data =
-            |place: &pontoon_model::Written| place.database.clone().or(place.has_uploads.then(|| place.path.clone()));
-        let observed = usage.observed.iter();
-        usage.unkept = observed.map(|(id, one)| (*id, one.written.iter().filter_map(surely_data).collect())).collect();
-        usage.unkept.retain(|_, paths| !paths.is_empty());
     }
 
     async fn read(&self) -> Counters {

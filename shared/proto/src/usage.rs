@@ -36,9 +36,6 @@ pub struct HostUsage {
     /// For each primary of a replicated service: the bytes of WAL that its connected standbys have yet to replay.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lag: BTreeMap<ServoId, BTreeMap<MemberId, u64>>,
-    /// The paths of database files that servos have written outside their volumes.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub unkept: BTreeMap<ServoId, Vec<String>>,
     /// The servos whose base image was replaced or is stale.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub old_base_images: BTreeMap<ServoId, BaseImageAge>,

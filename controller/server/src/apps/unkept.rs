@@ -54,12 +54,13 @@ pub(crate) fn written_paths(state: &State, reports: &[ReportedUsage]) -> Written
 
 /// Without those of one-off servos, which no deployment replaces.
 pub(crate) fn unkept_in(state: &State, usage: &HostUsage) -> impl Iterator<Item = UnkeptFiles> {
-    usage.unkept.iter().filter_map(|(id, paths)| {
-        let servo = state.servo(*id).filter(|servo| servo.process != ProcessName::run())?;
+    usage.observed.iter().filter_map(|(id, observed)| {
+        let paths = Vec::from_iter(observed.written.iter().filter_map(Written::certain_data).cloned());
+        let servo = state.servo(*id).filter(|servo| servo.process != ProcessName::run() && !paths.is_empty())?;
         Some(UnkeptFiles {
             servo: *id,
             app: servo.app.clone(),
-            paths: paths.clone(),
+            paths,
             set_aside: state.keeps_files_for(servo).is_some(),
             is_adopted: state.app(&servo.app).is_some_and(|app| adoption::is_automatic(state, app)),
         })

@@ -32,6 +32,11 @@ impl Written {
     /// Separated by spaces.
     pub const DATABASE_ENDINGS: &str = "aof db db3 duckdb rdb sqlite sqlite3";
 
+    /// The path of what is certainly data: its database, or its uploads.
+    pub fn certain_data(&self) -> Option<&String> {
+        self.database.as_ref().or(self.has_uploads.then_some(&self.path))
+    }
+
     pub fn is_below(&self, folder: &str) -> bool {
         Path::new(&self.path).starts_with(folder)
     }
