@@ -288,3 +288,10 @@ pub struct ClonedProject {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<pontoon_model::OperationId>,
 }
+
+/// What `project clone` and `apply --project` call an app of the project `of` in its copy `to`.
+pub fn name_in_copy(app: &AppName, of: &ProjectName, to: &ProjectName) -> Result<AppName, String> {
+    let rest = app.as_str().strip_prefix(of.as_str()).filter(|rest| rest.is_empty() || rest.starts_with('-'));
+    let name = rest.map_or_else(|| format!("{to}-{app}"), |rest| format!("{to}{rest}"));
+    name.parse().map_err(|error| format!("{error}; choose a shorter name for the project"))
+}

@@ -75,12 +75,7 @@ impl Wanted {
     fn rename(&mut self, project: &ProjectName) -> anyhow::Result<()> {
         let mut names = BTreeMap::new();
         for old in self.file.apps.keys().chain(self.file.databases.keys()) {
-            let rest = old.as_str().strip_prefix(self.original.as_str());
-            let new: AppName = match rest.filter(|rest| rest.is_empty() || rest.starts_with('-')) {
-                Some(rest) => format!("{project}{rest}").parse(),
-                None => format!("{project}-{old}").parse(),
-            }
-            .map_err(|error| anyhow!("{error}; choose a shorter name for the project"))?;
+            let new = pontoon_api::projects::name_in_copy(old, &self.original, project).map_err(|why| anyhow!(why))?;
             if let Some(other) = self.former_names.insert(new.clone(), old.clone()).filter(|other| other != old) {
                 anyhow::bail!("{old} and {other} would both be named {new}; rename one of them in the file");
             }

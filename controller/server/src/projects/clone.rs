@@ -89,11 +89,7 @@ fn plan(state: &State, of: &ProjectName, to: &ProjectName, with_data: bool) -> A
     let copied: Vec<_> =
         state.apps_in(of).filter(|app| app.preview_of.is_none()).map(|app| &app.name).filter(is_copied).collect();
     for &old in &copied {
-        let rest = old.as_str().strip_prefix(of.as_str()).filter(|rest| rest.is_empty() || rest.starts_with('-'));
-        let new = rest.map_or_else(|| format!("{to}-{old}"), |rest| format!("{to}{rest}"));
-        let new = new
-            .parse()
-            .map_err(|error| ApiError::invalid(format!("{error}; choose a shorter name for the project")))?;
+        let new = pontoon_api::projects::name_in_copy(old, of, to).map_err(ApiError::invalid)?;
         let is_database = state.service(old).is_some();
         if is_database && state.live_release(old).is_none() {
             return Err(ApiError::conflict(format!(
