@@ -14,10 +14,10 @@ const SERVER: &[&[&str]] = &[
     &["peers", "network", "sealing", "error", "tasks", "trust", "leader", "sessions", "history", "rest"],
     // The features.
     &["access", "accounts"],
-    &["machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync", "observability"],
-    &["operations"],
+    &["machines", "apps", "scaling", "builds", "traffic", "data", "projects", "setup", "git_sync"],
+    &["observability", "operations"],
     // What wires them.
-    &["setup", "dry_run", "peer_service", "router", "node", "fixture"],
+    &["dry_run", "peer_service", "router", "node", "fixture"],
 ];
 
 /// The modules of `cli`, lowest first.

@@ -51,11 +51,11 @@ fn a_removed_or_stricter_one_is_noticed() {
 
 #[test]
 fn the_help_shows_every_spelling() {
-    /// Only Pontoon itself runs them.
-    const INTERNAL: [&str; 2] = ["pre-receive", "pull"];
+    /// Only Pontoon itself runs it.
+    const INTERNAL: &str = "pre-receive";
     fn hidden(command: &Command) -> Vec<&str> {
         let aliases = command.get_all_aliases().filter(|alias| !command.get_visible_aliases().any(|one| one == *alias));
-        let name = Some(command.get_name()).filter(|name| command.is_hide_set() && !INTERNAL.contains(name));
+        let name = Some(command.get_name()).filter(|name| command.is_hide_set() && *name != INTERNAL);
         aliases.chain(name).chain(command.get_subcommands().flat_map(hidden)).collect()
     }
     assert_eq!(hidden(&built()), [""; 0]);

@@ -6,8 +6,6 @@ mod deploy;
 #[cfg(feature = "server")]
 mod pre_receive;
 mod previews;
-#[cfg(feature = "server")]
-mod pull;
 mod remote;
 mod status;
 mod webhook;
@@ -52,10 +50,6 @@ pub enum Verb {
     #[cfg(feature = "server")]
     #[command(hide = true)]
     PreReceive(pre_receive::HookArgs),
-    /// Fetch and deploy a branch; run by a controller after a webhook
-    #[cfg(feature = "server")]
-    #[command(hide = true)]
-    Pull(pull::PullArgs),
 }
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
@@ -71,8 +65,6 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Webhook(args) => webhook::create(session, &args).await,
         #[cfg(feature = "server")]
         Verb::PreReceive(args) => pre_receive::run(session, args).await,
-        #[cfg(feature = "server")]
-        Verb::Pull(args) => pull::run(session, args).await,
     }
 }
 

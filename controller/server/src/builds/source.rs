@@ -149,7 +149,12 @@ pub(crate) async fn for_new_app(
     accept_with(api, known, &UploadQuery { dry_run: true, plan: true }, incoming).await
 }
 
-async fn accept_with(api: &Api, history: History, query: &UploadQuery, mut incoming: Incoming) -> ApiResult<Source> {
+pub(crate) async fn accept_with(
+    api: &Api,
+    history: History,
+    query: &UploadQuery,
+    mut incoming: Incoming,
+) -> ApiResult<Source> {
     let UploadQuery { dry_run, plan } = *query;
     let path = incoming.flushed().await?.to_owned();
     let state = api.cluster.feed.snapshot();

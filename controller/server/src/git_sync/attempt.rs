@@ -1,12 +1,14 @@
 //! From a fetched commit to a build, and from the build to a commit status. The same for a branch and for a pull request.
 
-use pontoon_api::StartBuild;
 use pontoon_api::builds::source::MAX_PACKED;
+use pontoon_api::query::UploadQuery;
+use pontoon_api::{Source, StartBuild};
 use pontoon_core::State;
 use pontoon_core::apps::data_folders;
-use pontoon_model::git::{Attempt, GitRow, Outcome};
+use pontoon_model::git::{Attempt, GitRow, GitSource, Outcome};
 use pontoon_model::{AppName, Build, BuildOutcome, BuildState, Commit, Phase};
 
+use super::checkout::Checkout;
 use super::forge::{Status, Verdict};
 use super::task::Watcher;
 use super::{compose, shortened};
@@ -50,7 +52,7 @@ pub(super) fn advanced(state: &State, attempt: &Attempt) -> Option<Attempt> {
     Some(Attempt { outcome, notes, reported: false, ..attempt.clone() })
 }
 
-fn outcome_of(state: &State, build: &Build) -> Option<Outcome> {
+pub(super) fn outcome_of(state: &State, build: &Build) -> Option<Outcome> {
     match &build.state {
         BuildState::Queued | BuildState::Running { .. } => return Some(Outcome::Deploying),
         BuildState::Ended { outcome: BuildOutcome::Failed { reason, .. }, .. } => {
@@ -116,6 +118,24 @@ pub(super) fn summary(app: &AppName, outcome: &Outcome) -> (Verdict, String) {
     }
 }
 
+impl Checkout {
+    /// Stores a fetched commit as a source of `app`. Its notes include those of packing.
+    pub(super) async fn store(
+        &self,
+        app: &AppName,
+        (commit, files): (&str, &GitSource),
+        trusted: bool,
+        query: &UploadQuery,
+    ) -> ApiResult<Source> {
+        let (api, packed) = (&self.sync.api, self.pack(commit, files, trusted).await?);
+        let incoming = api.store.copy(packed.file.path(), MAX_PACKED).await?;
+        let history = source::history(&api.cluster.feed.snapshot(), app);
+        let mut source = source::accept_with(api, history, query, incoming).await?;
+        source.notes.extend(packed.docker_note(&source.runtime).into_iter().chain(packed.warnings));
+        Ok(source)
+    }
+}
+
 impl Watcher {
     pub(super) fn attempt(&self, row: &GitRow, commit: Commit, outcome: Outcome) -> Attempt {
         let at = self.connection.api.cluster.feed.now();
@@ -170,11 +190,11 @@ impl Watcher {
             return self.deploy_compose(app.into(), attempt, trusted).await;
         }
         let api = &self.connection.api;
-        let packed = self.checkout.pack(&attempt.commit.id, &self.connection.row()?.source, trusted).await?;
-        let source = source::accept(api, app, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
-        let notes: Vec<_> =
-            source.notes.into_iter().chain(packed.docker_note(&source.runtime)).chain(packed.warnings).collect();
-        attempt.notes = noted(notes);
+        let source = self
+            .checkout
+            .store(app, (&attempt.commit.id, &self.connection.row()?.source), trusted, &UploadQuery::default())
+            .await?;
+        attempt.notes = noted(source.notes);
 
         // A previous leader may have started it, and not got to note that.
         let since = before.map_or(self.connection.row()?.since, |before| before.at);

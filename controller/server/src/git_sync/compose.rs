@@ -1,5 +1,6 @@
 //! Deploys the compose file of a fetched commit, as `git push` would.
 
+use pontoon_api::projects::ProjectPlan;
 use pontoon_core::State;
 use pontoon_model::git::{Attempt, GitSource, Outcome};
 use pontoon_model::operations::Stop;
@@ -51,6 +52,22 @@ impl Checkout {
         Ok((upload::read(packed.file.path().to_owned(), file).await?, packed.warnings))
     }
 
+    /// Starts the deploy of a fetched commit. Also returns the warnings about its files.
+    pub(super) async fn deploy_compose(
+        &self,
+        caller: &Caller,
+        project: &ProjectName,
+        (commit, source): (&str, &GitSource),
+        trusted: bool,
+    ) -> ApiResult<(ProjectPlan, Vec<String>)> {
+        let (files, warnings) = self.compose_files(commit, source, trusted).await?;
+        let sources =
+            GitSources { downloads: self.sync.downloads.clone(), repositories: self.sync.repositories.clone() };
+        let plan =
+            upload::deploy_upload(&self.sync.api, &sources, caller, project.clone(), files, false, false).await?;
+        Ok((plan.body, warnings))
+    }
+
     /// Otherwise a connection that was meant for a new app would reserve that app's name.
     pub(super) async fn check_has_compose_file(&mut self, project: &ProjectName, source: &GitSource) -> ApiResult<()> {
         self.fetch(&[(&format!("refs/heads/{}", source.branch.as_deref().unwrap_or_default()), FETCHED)], 1).await?;
@@ -72,8 +89,7 @@ impl Watcher {
         attempt: &mut Attempt,
         trusted: bool,
     ) -> ApiResult<()> {
-        let (api, sync) = (&self.connection.api, &self.checkout.sync);
-        let state = api.cluster.newest_state().await?;
+        let state = self.connection.api.cluster.newest_state().await?;
         check_no_root(&state, &project)?;
         // It may be that of a previous leader, for this very commit. Deploying that again changes nothing.
         if state.project(&project).is_some_and(|row| row.running_deploy().is_some()) {
@@ -81,19 +97,16 @@ impl Watcher {
                 "{project} is being deployed; the newest commit follows after that"
             )));
         }
-        let (files, warnings) =
-            self.checkout.compose_files(&attempt.commit.id, &self.connection.row()?.source, trusted).await?;
-        let sources = GitSources { downloads: sync.downloads.clone(), repositories: sync.repositories.clone() };
         let caller = Caller::for_project(&project, &state);
         let original = state.project(&project).and_then(|row| row.preview_of.as_ref());
-        let plan = upload::deploy_upload(api, &sources, &caller, project.clone(), files, false, false).await;
-        let plan = plan
-            .map_err(|error| match original.filter(|_| !error.is_transient()) {
-                Some(of) => error
-                    .within(&format!("its variables are those of `pontoon git previews on --env … --app {}`", of.app)),
-                None => error,
-            })?
-            .body;
+        let source = &self.connection.row()?.source;
+        let deployed = self.checkout.deploy_compose(&caller, &project, (&attempt.commit.id, source), trusted).await;
+        let (plan, warnings) = deployed.map_err(|error| match original.filter(|_| !error.is_transient()) {
+            Some(of) => {
+                error.within(&format!("its variables are those of `pontoon git previews on --env … --app {}`", of.app))
+            }
+            None => error,
+        })?;
         attempt.notes =
             noted(warnings.into_iter().chain(plan.notes.iter().map(|note| format!("note: {note}"))).collect());
         attempt.operation = plan.operation;

@@ -13,6 +13,8 @@ pub(crate) mod handlers;
 mod lfs;
 mod previews;
 pub(crate) mod problems;
+mod push_event;
+pub(crate) mod push_webhook;
 mod referred;
 mod task;
 

@@ -1,8 +1,10 @@
 //! Limits concurrent requests. Stale reads are not limited, since they wait for nothing.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+use pontoon_model::AppName;
+use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore, SemaphorePermit};
 
 use super::error::{ApiError, ApiResult};
 
@@ -38,6 +40,7 @@ pub struct Limits {
     pub(crate) backups: Arc<Semaphore>,
     pub(crate) pushes: Arc<Semaphore>,
     pub(crate) fetches: Arc<Semaphore>,
+    turns: Arc<Mutex<BTreeMap<AppName, Weak<Mutex<()>>>>>,
     pub(crate) terminals: Arc<Semaphore>,
     pub(crate) connections: Arc<Semaphore>,
 }
@@ -53,6 +56,7 @@ impl Default for Limits {
             backups: permits(BACKUPS),
             pushes: permits(PUSHES),
             fetches: permits(FETCHES),
+            turns: Arc::default(),
             terminals: permits(TERMINALS),
             connections: permits(CONNECTIONS),
         }
@@ -60,6 +64,16 @@ impl Default for Limits {
 }
 
 impl Limits {
+    /// Waits until no other webhook starts a deploy of this app on this controller.
+    pub(crate) async fn turn_of(&self, app: &AppName) -> OwnedMutexGuard<()> {
+        let mut turns = self.turns.lock().await;
+        turns.retain(|_, turn| turn.strong_count() > 0);
+        let turn = turns.get(app).and_then(Weak::upgrade).unwrap_or_default();
+        turns.insert(app.clone(), Arc::downgrade(&turn));
+        drop(turns);
+        turn.lock_owned().await
+    }
+
     /// A permit for a change, or the refusal if there are too many.
     pub(crate) fn change(&self) -> ApiResult<SemaphorePermit<'_>> {
         self.changes.try_acquire().map_err(|_| {

@@ -87,7 +87,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::StartBuild => route(endpoint, builds::handlers::start),
         Endpoint::BeginPush => route(endpoint, builds::git::references),
         Endpoint::Push => route(endpoint, builds::git::push),
-        Endpoint::Pull => route(endpoint, builds::git::pull::pull),
+        Endpoint::Pull => route(endpoint, git_sync::push_webhook::receive),
         Endpoint::ShowGit => route(endpoint, git_sync::handlers::show),
         Endpoint::SetGitSource => route(endpoint, git_sync::handlers::set_source),
         Endpoint::FindRepositories => route(endpoint, git_sync::connect::find_repositories),

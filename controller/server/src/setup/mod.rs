@@ -36,6 +36,10 @@ pub(crate) async fn run(
     key: Key,
     Json(body): Json<SetUpApp>,
 ) -> ApiResult<Applied<AppSetUp>> {
+    set_up(&api, &caller, key, &body).await
+}
+
+pub(crate) async fn set_up(api: &Api, caller: &Caller, key: Key, body: &SetUpApp) -> ApiResult<Applied<AppSetUp>> {
     if body.databases.len() > SetUpApp::MOST_DATABASES {
         let most = SetUpApp::MOST_DATABASES;
         return Err(ApiError::invalid(format!(
@@ -46,27 +50,27 @@ pub(crate) async fn run(
     let state = cluster.state_to_seal_by().await?;
     if let Some(earlier) = key.of_item(0).and_then(|key| state.answer_to(key)) {
         earlier?;
-        return Ok(answer(&state, &body));
+        return Ok(answer(&state, body));
     }
 
-    let (copy, unkeyed) = (StateCopy::of(State::clone(&state)), Key::none().sent_by(&caller));
+    let (copy, unkeyed) = (StateCopy::of(State::clone(&state)), Key::none().sent_by(caller));
     let trial = cluster.around(&copy);
     if body.create {
-        membership::create(&trial, &caller, unkeyed, (app, body.project.clone())).await?;
+        membership::create(&trial, caller, unkeyed, (app, body.project.clone())).await?;
     }
-    let commands = commands(&Builder::of(&api), &caller, &copy.get(), &body).await?;
+    let commands = commands(&Builder::of(api), caller, &copy.get(), body).await?;
     propose(&trial, unkeyed, commands.clone()).await?;
 
     let mut index = state.index();
     if body.create {
         let key = if commands.is_empty() { key } else { unkeyed };
-        index = membership::create(cluster, &caller, key, (app, body.project.clone())).await?;
+        index = membership::create(cluster, caller, key, (app, body.project.clone())).await?;
     }
     if !commands.is_empty() {
         let partly = |error: ApiError| error.within(&format!("{app} may be set up only in part, so deploy it again"));
         index = propose(cluster, key, commands).await.map_err(partly)?;
     }
-    Ok(answer(&*state_at(&cluster.feed, index).await?, &body))
+    Ok(answer(&*state_at(&cluster.feed, index).await?, body))
 }
 
 async fn propose(cluster: &Cluster, key: Key, commands: Vec<Command>) -> ApiResult<u64> {

@@ -2,7 +2,7 @@
 //! as `pontoon deploy` would, with the token of the push. If that fails, git refuses the push.
 
 mod backend;
-pub(crate) mod pull;
+mod remote;
 mod repositories;
 
 use std::io;
@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::sync::OwnedSemaphorePermit;
 
-pub(crate) use pull::{basic_login, login_setting, remote_settings};
+pub(crate) use remote::{basic_login, login_setting, remote_settings};
 pub use repositories::{Repositories, remove_unused};
 
 use crate::rest::caller::Caller;
@@ -55,7 +55,7 @@ where
 }
 
 /// `APP.git`, or just `APP`.
-fn app_of(name: &str) -> ApiResult<AppName> {
+pub(crate) fn app_of(name: &str) -> ApiResult<AppName> {
     let name = name.strip_suffix(".git").unwrap_or(name);
     name.parse::<AppName>().map_err(|error| ApiError::invalid(error.to_string()))
 }
@@ -82,7 +82,7 @@ pub(crate) async fn references(
 /// The second request: git sends its commits, and what it shall change.
 pub(crate) async fn push(git: Git, caller: Caller, Path(name): Path<String>, request: Request) -> ApiResult<Response> {
     let app = owner(&git.api.cluster.feed.snapshot(), &app_of(&name)?)?;
-    let permit = permit(&git)?;
+    let permit = permit(&git.api)?;
     // The first request may have gone to another controller.
     let named = app.clone();
     on_worker(&git, move |repositories| repositories.create(&named)).await?;
@@ -109,7 +109,7 @@ async fn open(git: &Git, name: &AppName) -> ApiResult<Arc<App>> {
     Ok(app)
 }
 
-fn source_of(state: &State, name: &AppName) -> GitSource {
+pub(crate) fn source_of(state: &State, name: &AppName) -> GitSource {
     state
         .git_of(name)
         .filter(|_| state.pushed_project(name).is_none())
@@ -118,15 +118,15 @@ fn source_of(state: &State, name: &AppName) -> GitSource {
 }
 
 /// The app that a repository belongs to. A project counts as an app of its name and age.
-fn owner(state: &State, name: &AppName) -> ApiResult<Arc<App>> {
+pub(crate) fn owner(state: &State, name: &AppName) -> ApiResult<Arc<App>> {
     match state.pushed_project(name) {
         Some(project) => Ok(App::new(name.clone(), project.created_at).into()),
         None => find_app(state, name).cloned(),
     }
 }
 
-fn permit(git: &Git) -> ApiResult<OwnedSemaphorePermit> {
-    let permit = Arc::clone(&git.api.limits.pushes).try_acquire_owned();
+pub(crate) fn permit(api: &Api) -> ApiResult<OwnedSemaphorePermit> {
+    let permit = Arc::clone(&api.limits.pushes).try_acquire_owned();
     permit.map_err(|_| ApiError::busy("this controller is receiving too many pushes; try again soon"))
 }
 

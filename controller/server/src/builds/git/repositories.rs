@@ -202,29 +202,6 @@ impl Repositories {
         command.into()
     }
 
-    /// The command that fetches and deploys a branch of the repository at `url`, with these settings of git. `None` if this controller does
-    /// not know its own program.
-    pub(super) fn pull(
-        &self,
-        app: &App,
-        url: &str,
-        branch: &str,
-        settings: &[(&str, String)],
-    ) -> Option<tokio::process::Command> {
-        let mut command = Command::new(&**self.program.as_ref()?);
-        self.set_environment(&mut command);
-        command.args([
-            "git",
-            "pull",
-            "--app",
-            app.name.as_str(),
-            &format!("--url={url}"),
-            &format!("--branch={branch}"),
-        ]);
-        configure_remote(command.current_dir(self.path(app)), settings);
-        Some(command.into())
-    }
-
     /// An empty bare repository.
     pub(crate) async fn scratch(&self) -> Result<TempDir, ApiError> {
         let repositories = self.clone();
