@@ -24,8 +24,8 @@ forget() { docker image rm "pontoon/"{build,run}"-$1:1" "${@:2}" >/dev/null 2>&1
 expect_origin() { # RUNTIME ORIGIN
     local said
     images/build.sh --runtime "$1" >"$work/log" 2>&1 || fail "$1: $(tail "$work/log")"
-    said=$(docker run --rm --env PONTOON_COMMAND=true --env PONTOON_VARIABLES= "pontoon/build-$1:1" \
-        sh -c 'echo module app >go.mod && /pontoon/build' 2>&1) || fail "$1: $said"
+    said=$(docker run --rm --env PONTOON_COMMAND=true --env PONTOON_VARIABLES= --env PONTOON_INSTALLER=none \
+        "pontoon/build-$1:1" sh -c 'echo module app >go.mod && /pontoon/build' 2>&1) || fail "$1: $said"
     [[ $said = *"Using "*" ${1#*-}."*" from $2"* ]] || fail "$1 should be from $2: $said"
     echo "ok     $1 from $2"
 }

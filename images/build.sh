@@ -411,7 +411,7 @@ put_context() { # run|build RUNTIME DIRECTORY
         mkdir "$3/cache"
         echo 'COPY --chown=10001:10001 cache /cache' >>"$3/Dockerfile"
         # Agents replace an image with another number before a build.
-        echo 'LABEL pontoon.steps=2' >>"$3/Dockerfile"
+        echo 'LABEL pontoon.steps=3' >>"$3/Dockerfile"
         return
     fi
     if [[ $language =~ ^(php|static)$ ]]; then install -m 0644 "$here/private-files.sh" "$3/pontoon/"; fi

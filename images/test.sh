@@ -47,6 +47,14 @@ try_build() { # RUNTIME SOURCE
     cp -R "$2" "$tree"
     chown -R "$user:$user" "$tree"
     [ -z "${PONTOON_PACKAGES-}" ] || options=(-v "$tree:/tmp/app" -v "$work/workspace:/app" -e PONTOON_LAYERS=1)
+    # As the plan does for most sources.
+    if [ -z "${PONTOON_INSTALLER-}" ]; then
+        local installer=none
+        for name in requirements.txt:pip composer.json:composer Gemfile:bundler; do
+            [ ! -f "$2/${name%:*}" ] || installer=${name#*:}
+        done
+        options+=(-e "PONTOON_INSTALLER=$installer")
+    fi
     for name in "${!PONTOON_@}"; do options+=(-e "$name"); done
     # With the memory and the cores that the agent gives a build.
     output=$("$docker" run --rm "${confined[@]}" --memory 1g --memory-swap 1g --cpus 2 "${options[@]}" -v "$work/cache:/cache" \

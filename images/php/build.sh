@@ -27,7 +27,7 @@ run_hook pre_compile
 # Symfony's .env says `dev`, for which there are no packages here. A variable of the app comes before this file.
 if [ -f bin/console ] && [ -f .env ] && [ ! -e .env.local ]; then echo APP_ENV=prod >.env.local; fi
 
-if [ ! -f composer.json ]; then
+if [ "${PONTOON_INSTALLER:?}" = none ]; then
     note "no composer.json: no packages to install"
 else
     # Composer does not read files with a byte-order mark.

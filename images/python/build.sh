@@ -1,5 +1,7 @@
 #!/bin/bash
 # Builds a Python app: installs its packages into /app/.venv, builds its assets, then collects Django's static files.
+#
+# PONTOON_INSTALLER    pip, uv, poetry, pipenv, setuptools or none
 set -euo pipefail
 # shellcheck source=../build-lib.sh source-path=SCRIPTDIR
 . /pontoon/build-lib.sh
@@ -15,19 +17,6 @@ if has_cache; then
     unset PIP_NO_CACHE_DIR
     export PIP_CACHE_DIR=$cache/pip UV_CACHE_DIR=$cache/uv POETRY_CACHE_DIR=$cache/poetry
 fi
-
-names_something() { grep -qsE '^[[:space:]]*[^#[:space:]]' "$1"; }
-
-# Which tool's files list the packages. requirements.txt comes first, since a file of another tool beside it may be for development only.
-lister() {
-    if names_something requirements.txt; then echo pip
-    elif [ -f uv.lock ]; then echo uv
-    elif [ -f poetry.lock ] || grep -qs '^\[tool\.poetry\]' pyproject.toml; then echo poetry
-    elif [ -f Pipfile ]; then echo pipenv
-    elif grep -qs '^\[project\]' pyproject.toml; then echo uv
-    elif grep -qs install_requires setup.py setup.cfg; then echo setuptools
-    fi
-}
 
 # Prints a requirements file and those that it includes; false if it names a package in the source, or the files include each other.
 all_requirements() { # FILE DEPTH
@@ -151,7 +140,7 @@ add_missing() {
 }
 
 install_packages() { # TOOL
-    [ -z "$1" ] || "install_with_$1"
+    [ "$1" = none ] || "install_with_$1"
     add_missing
     [ ! -d .venv ] || $python -m pip --python .venv list --format freeze 2>/dev/null | indent
 }
@@ -184,7 +173,7 @@ lend_pip() {
 
 use_toolchain Python "$($python --version | cut -d' ' -f2)" "${python%/bin/*}"
 run_hook pre_compile
-tool=$(lister)
+tool=${PONTOON_INSTALLER:?}
 # A .venv that came with the source is another machine's.
 rm -rf .venv
 if ! key=$(pinned_by "$tool" | cache_key); then
@@ -201,7 +190,7 @@ if [ -n "${PONTOON_COMMAND-}$has_hooks" ]; then
     make_venv
     lend_pip
     # They may call it, also when the packages came from the cache.
-    [ "${tool:-pip}" = pip ] || [ -d "$HOME/tools" ] || get_tool "$tool"
+    [[ $tool =~ ^(pip|none)$ ]] || [ -d "$HOME/tools" ] || get_tool "$tool"
 fi
 build_front_end
 run_command || true

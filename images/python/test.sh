@@ -29,7 +29,7 @@ test_python() {
     source_with requirements.txt $'--index-url http://127.0.0.1:9/\nflask'
     build_fails python-3.13 "$source" 'could not reach the package index'
     source_with requirements.txt '# nothing' app.py ''
-    build python-3.13 "$source"
+    PONTOON_INSTALLER=none build python-3.13 "$source"
     output_has 'no packages to install'
     [ ! -e "$tree/.venv" ] || fail "no requirements should make no .venv"
     pass "python: nothing to install makes no .venv"
@@ -44,7 +44,7 @@ test_tools() {
 name = "tea"
 version = "1"
 dependencies = ["packaging"]' uv.lock $'version = 1\nrequires-python = ">=3.11"'
-    PONTOON_SERVER=gunicorn build python-3.13 "$source"
+    PONTOON_INSTALLER=uv PONTOON_SERVER=gunicorn build python-3.13 "$source"
     output_has 'uv.lock does not match pyproject.toml'
     output_has 'packaging=='
     output_has 'Installing gunicorn, since the app lists no server'
@@ -57,11 +57,11 @@ package-mode = false
 [tool.poetry.dependencies]
 python = "^3.11"
 packaging = "*"'
-    build python-3.13 "$source"
+    PONTOON_INSTALLER=poetry build python-3.13 "$source"
     output_has 'packaging=='
     source_with main.py "$app" Pipfile '[packages]
 packaging = "*"'
-    build python-3.13 "$source"
+    PONTOON_INSTALLER=pipenv build python-3.13 "$source"
     output_has 'there is no Pipfile.lock'
     output_has 'packaging=='
     pass "python: Poetry and pipenv"
@@ -146,7 +146,8 @@ test_own_steps() {
 
     source_with pyproject.toml $'[project]\nname = "tea"\nversion = "1"\ndependencies = ["six"]' uv.lock $'version = 1\nrequires-python = ">=3.11"'
     for _ in installed cached; do
-        PONTOON_COMMAND='python -c "import six"; uv --version; msgfmt --version' build python-3.13 "$source"
+        PONTOON_INSTALLER=uv PONTOON_COMMAND='python -c "import six"; uv --version; msgfmt --version' \
+            build python-3.13 "$source"
     done
     output_has 'restored from the build cache'
     pass "python: own steps get the app's Python, its package manager and gettext, with and without the cache"

@@ -65,7 +65,7 @@ make_assets() {
 ruby=$(ruby -e 'print RUBY_VERSION')
 use_toolchain Ruby "$ruby" "$(ruby -e 'print RbConfig::CONFIG["prefix"]')"
 run_hook pre_compile
-[ -f Gemfile ] || fail "there is no Gemfile"
+[ "${PONTOON_INSTALLER:?}" = bundler ] || fail "there is no Gemfile"
 install_gems
 if [ -n "${PONTOON_SITE:-}" ]; then
     export JEKYLL_ENV=production

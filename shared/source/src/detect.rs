@@ -113,7 +113,7 @@ fn with_manifest(
     if builder.name() == "dockerfile" {
         notes.extend(own_image::check_entrypoint(files, &manifest, &procfile, last.is_none())?);
     }
-    let Processes { mut commands, because: commands_from, is_site, mut build } =
+    let Processes { mut commands, because: commands_from, is_site, build } =
         processes(files, history, &manifest, (rules, &language_from), procfile)?;
     stored::add_commands(&mut effective, &manifest, &commands, SettingOrigin::Detected);
     let default_build = build.iter().find(|(name, _)| *name == "PONTOON_BUILD").map(|(_, command)| command.as_str());
@@ -129,9 +129,6 @@ fn with_manifest(
     let plan = Plan::new(&app, &mut notes)?;
     commands.entry(ProcessName::web()).and_modify(|web| *web = plan.web(web));
     plan.defaults.iter().for_each(|defaults| defaults.add_to(&mut manifest));
-    if rules.language == "python" {
-        build.extend(plan.variables_of_level_6());
-    }
 
     let mut settings = manifest.settings();
     if rules.language == "node" && !is_site {

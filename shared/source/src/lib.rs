@@ -19,6 +19,7 @@ mod go;
 mod history;
 pub mod ignore_rules;
 mod inspect;
+mod installer;
 mod java;
 mod languages;
 mod locks;

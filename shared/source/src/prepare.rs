@@ -11,6 +11,7 @@ use crate::detect::{Detected, detect};
 use crate::error::SourceError;
 use crate::history::History;
 use crate::inspect::{Inspection, inspect_file};
+use crate::installer::Installer;
 use crate::plan::has_plan;
 
 /// An uploaded source.
@@ -47,9 +48,13 @@ pub fn examine(path: &Path, history: &History) -> Result<(Inspection, Detected),
     Ok((inspection, detected))
 }
 
-/// Adds the plan to the variables of a build that repeats a release from before there were plans.
+/// Adds what the plan of a build lacks, because an earlier version has made it.
 pub fn complete_plan(source: &Path, runtime: &Runtime, env: &mut BTreeMap<String, String>) -> Result<(), SourceError> {
     let language = runtime.name().split('-').next().unwrap_or_default();
+    if Installer::LANGUAGES.contains(&language) && !env.contains_key(Installer::VARIABLE) {
+        let installer = Installer::of(language, &inspect_file(source)?);
+        env.extend(installer.map(|installer| (Installer::VARIABLE.to_owned(), installer.name())));
+    }
     let is_plain_python = language == "python" && !env.contains_key(Runtime::ASSETS);
     if env.contains_key(Runtime::PLANNED) || !has_plan(language) || is_plain_python {
         return Ok(());

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::inspect::Inspection;
+use super::installer::Installer;
 
 /// The packages that an app asks for: lower case, with extras, without versions.
 pub(super) fn packages(files: &Inspection) -> BTreeSet<String> {
@@ -11,11 +12,19 @@ pub(super) fn packages(files: &Inspection) -> BTreeSet<String> {
     packages
 }
 
-/// As they are written, such as `Flask==3.0`.
+/// Those that its installer reads, as they are written, such as `Flask==3.0`.
 pub(super) fn requirements(files: &Inspection) -> Vec<String> {
     let mut all = Vec::new();
-    in_requirements(files, &mut all);
-    in_projects(files, &mut all);
+    match Installer::of_python(files) {
+        Installer::Pip => in_requirements(files, &mut all),
+        Installer::Pipenv => in_table(files, "Pipfile", &["packages"], &mut all),
+        _ => in_project(files, &mut all),
+    }
+    let is_app_itself =
+        |line: &String| line.trim_start_matches("--editable").trim_start_matches("-e").trim().starts_with('.');
+    if all.iter().any(is_app_itself) {
+        in_project(files, &mut all);
+    }
     all
 }
 
@@ -52,20 +61,26 @@ fn add(requirement: &str, packages: &mut BTreeSet<String>) {
     packages.insert(name);
 }
 
-/// `dependencies` of pyproject.toml, as the standard and as Poetry have them, and `[packages]` of a Pipfile.
-fn in_projects(files: &Inspection, all: &mut Vec<String>) {
-    let table = |file| Some(toml::Value::Table(files.text(file)?.parse::<toml::Table>().ok()?));
-    let at = |file, path: &[&str]| path.iter().try_fold(table(file)?, |value, key| value.get(key).cloned());
-    if let Some(toml::Value::Array(listed)) = at("pyproject.toml", &["project", "dependencies"]) {
+fn value_at(files: &Inspection, file: &str, path: &[&str]) -> Option<toml::Value> {
+    let whole = toml::Value::Table(files.text(file)?.parse().ok()?);
+    path.iter().try_fold(&whole, |value, key| value.get(key)).cloned()
+}
+
+/// `dependencies` of pyproject.toml, as the standard and as Poetry have them.
+fn in_project(files: &Inspection, all: &mut Vec<String>) {
+    if let Some(toml::Value::Array(listed)) = value_at(files, "pyproject.toml", &["project", "dependencies"]) {
         all.extend(listed.iter().filter_map(toml::Value::as_str).map(str::to_owned));
     }
-    for (file, path) in [("pyproject.toml", &["tool", "poetry", "dependencies"][..]), ("Pipfile", &["packages"][..])] {
-        let Some(toml::Value::Table(named)) = at(file, path) else { continue };
-        for (name, value) in named {
-            all.push(name.clone());
-            let extras = value.get("extras").and_then(toml::Value::as_array).into_iter().flatten();
-            all.extend(extras.filter_map(toml::Value::as_str).map(|extra| format!("{name}[{extra}]")));
-        }
+    in_table(files, "pyproject.toml", &["tool", "poetry", "dependencies"], all);
+}
+
+/// For a table whose keys are the packages.
+fn in_table(files: &Inspection, file: &str, path: &[&str], all: &mut Vec<String>) {
+    let Some(toml::Value::Table(named)) = value_at(files, file, path) else { return };
+    for (name, value) in named {
+        all.push(name.clone());
+        let extras = value.get("extras").and_then(toml::Value::as_array).into_iter().flatten();
+        all.extend(extras.filter_map(toml::Value::as_str).map(|extra| format!("{name}[{extra}]")));
     }
 }
 

@@ -75,7 +75,7 @@ const SOURCE: &[&[&str]] = &[
     // Reading archives, and the files of other tools.
     &["secrets", "procfile", "inspect", "archive", "misnamed", "ignore_rules", "packed", "compose", "templates"],
     // What languages build on.
-    &["versions", "locks", "steps", "rules", "program", "python_packages", "python_wheels"],
+    &["versions", "locks", "steps", "rules", "program", "installer", "python_packages", "python_wheels"],
     // The languages, and the choice among them.
     &["site", "own_image", "python", "php", "ruby", "go", "java", "rust", "dotnet", "node", "languages"],
     // Detection.

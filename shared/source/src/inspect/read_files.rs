@@ -6,7 +6,7 @@ use super::saved_image;
 
 /// Files that are read because they may tell the app's language, its version or how it starts. Of long ones the
 /// beginning is enough.
-const READ: [&str; 45] = [
+const READ: [&str; 47] = [
     ".flaskenv",
     "mix.exs",
     "prisma/schema.prisma",
@@ -50,6 +50,8 @@ const READ: [&str; 45] = [
     "runtime.txt",
     "rust-toolchain",
     "rust-toolchain.toml",
+    "setup.cfg",
+    "setup.py",
     "system.properties",
     "uv.lock",
 ];

@@ -19,6 +19,7 @@ use self::shipping::Shipping;
 use crate::error::SourceError;
 use crate::history::History;
 use crate::inspect::Inspection;
+use crate::installer::Installer;
 use crate::note::{Note, listed};
 use crate::procfile::Commands;
 use crate::{dotnet, go, java, own_image};
@@ -28,6 +29,7 @@ pub(crate) const LOAD_HTTPS_SCRIPT: &str = "export NODE_OPTIONS=\"-r /app/.ponto
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
     pub(crate) defaults: Option<Defaults>,
+    installer: Option<Installer>,
     node: Option<Node>,
     packages: Option<Packages>,
     compile: Option<Compile>,
@@ -75,7 +77,8 @@ impl Plan {
             _ => defaults.iter().filter_map(|found| found.framework.built_in).map(str::to_owned).collect(),
         };
         let (shipping, has_script) = (Shipping::of(app, packages.as_ref()), has_plan(app.runtime.language));
-        Ok(Self { defaults, node, packages, compile, shipping, built_in, has_script })
+        let installer = Installer::of(app.runtime.language, app.files);
+        Ok(Self { defaults, installer, node, packages, compile, shipping, built_in, has_script })
     }
 
     /// The command that starts what ships.
@@ -106,6 +109,7 @@ impl Plan {
             return BTreeMap::new();
         }
         let mut all = vec![(Runtime::PLANNED, "1".to_owned())];
+        all.extend(self.installer.map(|installer| (Installer::VARIABLE, installer.name())));
         all.extend(self.node.iter().flat_map(Node::variables));
         all.extend(self.packages.iter().flat_map(Packages::variables));
         all.extend(self.compile.iter().map(|compile| match compile {
@@ -115,12 +119,6 @@ impl Plan {
         all.extend(self.shipping.variables());
         all.extend(self.has_https_script().then(|| ("PONTOON_HTTPS", "1".to_owned())));
         all.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name.to_owned(), value)).collect()
-    }
-
-    /// What the scripts of version 1.0 need for the front end of a Python app.
-    pub(crate) fn variables_of_level_6(&self) -> Vec<(&'static str, String)> {
-        let node = self.node.iter().map(|node| (Runtime::NODE, node.runtime.version.to_string()));
-        node.chain(self.packages.iter().map(|_| (Runtime::ASSETS, "1".to_owned()))).collect()
     }
 
     /// For people.

@@ -46,7 +46,7 @@ const PREVIOUS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Makes the kernel end a build before anything else when the machine runs out of memory.
 pub(super) const OOM_SCORE: i64 = 1000;
 /// On build images whose scripts take the plan. `images/build.sh` sets it.
-const STEPS_LABEL: (&str, &str) = ("pontoon.steps", "2");
+const STEPS_LABEL: (&str, &str) = ("pontoon.steps", "3");
 
 impl DockerRuntime {
     pub(in crate::runtime::docker) async fn run_build(&self, mut job: BuildJob) -> Result<(), RuntimeError> {
@@ -113,7 +113,7 @@ impl DockerRuntime {
         self.take_bundle(name, job, needed == Needed::BothImages).await
     }
 
-    /// Whether the build image is one of a released version.
+    /// Whether the scripts in the build image are those of another version.
     async fn has_outdated_image(&self, spec: &BuildSpec) -> bool {
         let Ok(image) = self.engine.inspect_image(&builder_of(spec).build_image()).await else { return false };
         let labels = image.config.and_then(|config| config.labels).unwrap_or_default();
