@@ -63,7 +63,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 
 /// Parses the domain below which apps get their default host names.
 pub fn parse_base_domain(text: &str) -> Result<String, String> {
-    let domain = pontoon_source::domain::parse(text)?;
+    let domain = pontoon_api::traffic::typed_domain::parse(text)?;
     domain.check_base().map_err(|error| error.to_string())?;
     Ok(domain.to_string())
 }

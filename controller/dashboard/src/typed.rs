@@ -71,7 +71,7 @@ impl Typed {
 
     /// As the CLI reads it.
     pub(crate) fn domain(&self, name: &str) -> Answer<Option<pontoon_model::Domain>> {
-        self.read(name, pontoon_source::domain::parse)
+        self.read(name, pontoon_api::traffic::typed_domain::parse)
     }
 
     pub(crate) fn number<T: FromStr>(&self, name: &str) -> Answer<Option<T>> {
@@ -137,7 +137,7 @@ impl Typed {
 
     /// The text of a `.env` file.
     pub(crate) fn variables(&self, name: &str) -> Answer<BTreeMap<String, String>> {
-        pontoon_source::dotenv::parse(self.raw(name).trim_start_matches('\u{feff}'))
+        pontoon_kit::dotenv::parse(self.raw(name).trim_start_matches('\u{feff}'))
             .map_err(|error| Failure::of_field(name, error))
     }
 

@@ -8,6 +8,7 @@ mod background;
 pub mod backoff;
 pub mod clock;
 pub mod dockerfile;
+pub mod dotenv;
 pub mod file;
 pub mod guard;
 #[cfg(unix)]

@@ -7,7 +7,7 @@ use pontoon_model::{DatabaseVariables, Runtime};
 
 use crate::inspect::Inspection;
 use crate::inspect::read_files::GRADLE;
-use crate::{java, ruby};
+use crate::languages::{java, ruby};
 
 pub(crate) fn variables(files: &Inspection, manifest: &Manifest) -> BTreeSet<DatabaseVariables> {
     // A compose file says what its services get, and a database server would take `PGHOST` for its own address.

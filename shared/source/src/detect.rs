@@ -16,11 +16,10 @@ use super::inspect::Inspection;
 use super::note::Note;
 use super::plan::{self, Plan};
 use super::platforms::{self, Import};
-use super::rules::Rules;
-use super::schedule::Schedule;
-use super::{
-    database, java, languages, locks, node, own_image, pitfalls, procfile, ruby, steps, stored, versions, web,
-};
+use crate::languages::rules::Rules;
+use crate::languages::{self, java, locks, node, own_image, ruby, versions};
+use crate::{database, pitfalls, procfile, steps, stored, web};
+use pontoon_api::apps::schedule::Schedule;
 
 /// What was detected in a source.
 #[derive(Debug, Clone, PartialEq)]
@@ -83,7 +82,7 @@ struct Processes {
     commands: procfile::Commands,
     /// The files that they come from.
     because: Vec<Evidence>,
-    /// Of the detected `web`, as in [`crate::rules::Web`].
+    /// Of the detected `web`, as in [`crate::languages::rules::Web`].
     is_site: bool,
     build: Vec<(&'static str, String)>,
 }
@@ -214,7 +213,7 @@ fn version(
     let is_open = last.is_none() && manifest.build.runtime != Some(Chosen::Version(version));
     if language == "python"
         && is_open
-        && let Some((older, pin)) = crate::python_wheels::older_python(files, &version, &ranges)
+        && let Some((older, pin)) = crate::languages::python_wheels::older_python(files, &version, &ranges)
     {
         let (used, usual) = (older.label(), version.label());
         notes.push(Note::info(format!(
@@ -278,7 +277,9 @@ fn processes(
         }
         (is_site, build) = (web.is_site, web.build);
     } else if let ("python", Some(web)) = (rules.language, commands.get(&ProcessName::web())) {
-        build.extend(crate::python::unlisted_server(files, web).map(|server| ("PONTOON_SERVER", server.to_owned())));
+        build.extend(
+            crate::languages::python::unlisted_server(files, web).map(|server| ("PONTOON_SERVER", server.to_owned())),
+        );
     }
     if let Some(command) = &manifest.deploy.release {
         commands.insert(ProcessName::release(), command.clone());
@@ -312,7 +313,7 @@ fn packages(
     packages.extend(lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned));
     packages.extend(languages::packages(files, version));
     if version.language == "python" && !history.keeps_former_defaults {
-        packages.extend(crate::python_packages::debian_packages(files));
+        packages.extend(crate::languages::python_packages::debian_packages(files));
     }
     packages.sort();
     packages.dedup();

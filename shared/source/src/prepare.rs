@@ -11,7 +11,7 @@ use crate::detect::{Detected, detect};
 use crate::error::SourceError;
 use crate::history::History;
 use crate::inspect::{Inspection, inspect_file};
-use crate::installer::Installer;
+use crate::languages::installer::Installer;
 use crate::plan::has_plan;
 
 /// An uploaded source.

@@ -101,7 +101,7 @@ pub(crate) fn is_stored(effective: &Effective, key: &SettingKey) -> bool {
 pub(crate) fn offer_start(error: SourceError, files: &Inspection, history: &History) -> SourceError {
     let is_invalid = |text| serde_json::from_str::<serde_json::Value>(text).is_err();
     // The only program of a Go module needs no command, so something else is wrong.
-    let is_about_module = files.has_file("go.mod") && crate::go::programs(files).len() < 2;
+    let is_about_module = files.has_file("go.mod") && crate::languages::go::programs(files).len() < 2;
     if is_about_module || files.text("package.json").is_some_and(is_invalid) {
         return error;
     }

@@ -6,7 +6,7 @@ use pontoon_model::ProcessName;
 use super::history::History;
 use super::inspect::Inspection;
 use super::procfile::Commands;
-use super::rules::{Rules, Web};
+use crate::languages::rules::{Rules, Web};
 
 /// The `web` to add to the `declared` processes, if there is one.
 pub(super) fn to_add(

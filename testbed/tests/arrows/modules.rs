@@ -71,13 +71,15 @@ const AGENT: &[&[&str]] = &[
 /// The modules of `shared/source`, lowest first.
 const SOURCE: &[&[&str]] = &[
     // What knows nothing of a source.
-    &["error", "note", "evidence", "history", "path", "xml", "dotenv", "domain", "schedule", "migrations"],
+    &["error", "note", "evidence", "history", "path", "xml"],
     // Reading archives, and the files of other tools.
     &["secrets", "procfile", "inspect", "archive", "misnamed", "ignore_rules", "packed", "compose", "templates"],
     // What languages build on.
-    &["versions", "locks", "steps", "rules", "program", "installer", "python_packages", "python_wheels"],
+    &["languages::migrations", "languages::versions", "languages::locks", "steps", "languages::rules"],
+    &["languages::program", "languages::installer", "languages::python_packages", "languages::python_wheels"],
     // The languages, and the choice among them.
-    &["site", "own_image", "python", "php", "ruby", "go", "java", "rust", "dotnet", "node", "languages"],
+    &["languages::site", "languages::own_image", "languages::python", "languages::php", "languages::ruby"],
+    &["languages::go", "languages::java", "languages::rust", "languages::dotnet", "languages::node", "languages"],
     // Detection.
     &["platforms", "database", "stored", "web", "plan", "pitfalls", "detect"],
     // What uses its result.

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::{App, ChangeEnv, call};
+use pontoon_kit::dotenv;
 use pontoon_model::CollectMap;
-use pontoon_source::dotenv;
 
 use crate::args::{AppArg, Format, WaitArg};
 use crate::error::Usage;

@@ -192,7 +192,10 @@ async fn deploy(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
     let project = args.project.map_or_else(|| slug(&template).parse().context("choose a name with --project"), Ok)?;
     let domain = |text: &String| {
         let (service, host) = text.split_once('=').unwrap_or(("", text));
-        anyhow::Ok((service.to_owned(), pontoon_source::domain::parse(host).map_err(anyhow::Error::msg)?.to_string()))
+        anyhow::Ok((
+            service.to_owned(),
+            pontoon_api::traffic::typed_domain::parse(host).map_err(anyhow::Error::msg)?.to_string(),
+        ))
     };
     let (set, domains) = (args.set.into_iter().collect(), args.domain.iter().map(domain).collect::<Result<_, _>>()?);
     let mut body = DeployTemplate {

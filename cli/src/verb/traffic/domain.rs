@@ -186,7 +186,7 @@ pub(super) async fn note_records(session: &Session, host: &str) {
 
 /// Parses a domain here, so that an invalid one is wrong usage (exit code 2).
 fn parse(text: &str) -> anyhow::Result<pontoon_model::Domain> {
-    Ok(pontoon_source::domain::parse(text).map_err(Usage)?)
+    Ok(pontoon_api::traffic::typed_domain::parse(text).map_err(Usage)?)
 }
 
 /// The DNS records that point `host` to the balancers.

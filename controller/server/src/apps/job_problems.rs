@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use pontoon_api::apps::schedule::Schedule;
 use pontoon_api::problems::Severity::Warning;
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::{State, Work};
 use pontoon_kit::clock::rfc3339;
 use pontoon_model::{App, AppName, Job, JobRun, Timestamp};
-use pontoon_source::Schedule;
 
 /// A run that has not started after this time counts as missed, although it may still start.
 const PATIENCE: Duration = Duration::from_mins(10);

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use pontoon_api::apps::schedule::Schedule;
 use pontoon_core::command::{EndOneOff, RunJob};
 use pontoon_core::{Command, State};
 use pontoon_kit::next_tick;
 use pontoon_model::{AppName, Timestamp};
-use pontoon_source::Schedule;
 
 use pontoon_consensus::{Proposer, StateFeed};
 

@@ -3,10 +3,10 @@
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::apps::jobs::{Job, PutJob, Run};
+use pontoon_api::apps::schedule::Schedule;
 use pontoon_api::states::RunState;
 use pontoon_core::{Reply, State, command};
 use pontoon_model::{self as model, AppName, JobRun, ProcessName};
-use pontoon_source::Schedule;
 
 use super::convert;
 use super::servos::{MAX_COMMAND, command_line_for, find_servo};

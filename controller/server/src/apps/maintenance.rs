@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
+use pontoon_api::apps::schedule::Schedule;
 use pontoon_api::machines::hosts::MaintenanceWindow;
 use pontoon_api::observability::usage::UnkeptFiles;
 use pontoon_api::problems::Severity::Warning;
@@ -15,7 +16,6 @@ use pontoon_core::command::{RenewBaseImage, SetMaintenance};
 use pontoon_kit::next_tick;
 use pontoon_model::{App, AppName, CollectMap, Maintenance, Phase, ServoId, Timestamp};
 use pontoon_proto::{BaseImageAge, ReportedUsage};
-use pontoon_source::Schedule;
 
 use crate::leader::{LeaderTask, Term};
 use crate::rest::change::Applied;

@@ -3,6 +3,7 @@
 pub mod findings;
 pub mod jobs;
 pub mod releases;
+pub mod schedule;
 pub mod servos;
 pub mod side_release;
 

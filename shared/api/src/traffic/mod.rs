@@ -4,3 +4,4 @@ pub mod acme;
 pub mod dns;
 pub mod edge;
 pub mod ports;
+pub mod typed_domain;

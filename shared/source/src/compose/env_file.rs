@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 
 use super::{Node, Shared, Tree, Values, Variables, shown};
-use crate::dotenv;
+use pontoon_kit::dotenv;
 
 /// The variables of these files and of `own`, the service's `environment`, which they can refer to but not override.
 pub(super) fn merged(files: Node, own: Values, shared: &Shared) -> anyhow::Result<Values> {

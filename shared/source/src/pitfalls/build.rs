@@ -3,8 +3,8 @@
 use pontoon_api::manifest::Manifest;
 use pontoon_model::ProcessName;
 
-use crate::go;
 use crate::inspect::Inspection;
+use crate::languages::go;
 use crate::note::{Note, listed};
 use crate::procfile::Commands;
 

@@ -3,7 +3,7 @@
 use pontoon_api::manifest::Manifest;
 
 use crate::inspect::Inspection;
-use crate::node;
+use crate::languages::node;
 use crate::note::Note;
 
 /// Parts of the commands that change a database's schema.

@@ -5,8 +5,8 @@ use pontoon_kit::dockerfile::Dockerfile;
 use pontoon_model::ProcessName;
 
 use crate::inspect::Inspection;
+use crate::languages::own_image;
 use crate::note::{Note, listed};
-use crate::own_image;
 use crate::path::normalized;
 use crate::procfile::Commands;
 

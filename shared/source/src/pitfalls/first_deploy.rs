@@ -6,8 +6,8 @@ use pontoon_model::Runtime;
 
 use crate::history::History;
 use crate::inspect::Inspection;
+use crate::languages::own_image;
 use crate::note::{Note, listed};
-use crate::own_image;
 
 pub(crate) struct NewApp<'a> {
     pub(crate) files: &'a Inspection,

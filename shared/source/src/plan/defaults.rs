@@ -7,8 +7,8 @@ use pontoon_model::{DatabaseVariables, MemoryBytes, Runtime, Size};
 
 use super::App;
 use super::packages::members;
+use crate::languages::{dotnet, java};
 use crate::note::Note;
-use crate::{dotnet, java};
 
 #[derive(Debug, PartialEq)]
 pub(crate) struct Framework {

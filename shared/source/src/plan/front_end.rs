@@ -6,10 +6,10 @@ use pontoon_model::Runtime;
 use super::App;
 use super::packages::Packages;
 use crate::error::SourceError;
-use crate::node::package::Package;
+use crate::languages::node::package::Package;
+use crate::languages::{java, node, versions};
 use crate::note::{Note, listed};
 use crate::steps::AS_BEFORE;
-use crate::{java, node, versions};
 
 /// What people call the folder of a front end.
 const FOLDERS: [&str; 9] = ["assets", "client", "clientapp", "front", "frontend", "ui", "web", "webapp", "webui"];

@@ -2,9 +2,9 @@
 
 use crate::error::SourceError;
 use crate::inspect::Inspection;
-use crate::node::package::Package;
+use crate::languages::node::package::Package;
+use crate::languages::versions;
 use crate::note::Note;
-use crate::versions;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {

@@ -19,10 +19,10 @@ use self::shipping::Shipping;
 use crate::error::SourceError;
 use crate::history::History;
 use crate::inspect::Inspection;
-use crate::installer::Installer;
+use crate::languages::installer::Installer;
+use crate::languages::{dotnet, go, java, own_image};
 use crate::note::{Note, listed};
 use crate::procfile::Commands;
-use crate::{dotnet, go, java, own_image};
 
 pub(crate) const LOAD_HTTPS_SCRIPT: &str = "export NODE_OPTIONS=\"-r /app/.pontoon/https.cjs $NODE_OPTIONS\" && ";
 
@@ -52,7 +52,7 @@ pub(crate) struct App<'a> {
     pub history: &'a History,
     pub runtime: Known,
     pub commands: &'a Commands,
-    /// As in [`crate::rules::Web`].
+    /// As in [`crate::languages::rules::Web`].
     pub is_site: bool,
     pub default_build: Option<&'a str>,
 }

@@ -6,7 +6,7 @@ use super::App;
 use super::manager::{Kind, Manager};
 use crate::error::SourceError;
 use crate::inspect::Inspection;
-use crate::node::package::Package;
+use crate::languages::node::package::Package;
 use pontoon_kit::shell::quoted;
 
 /// The scripts that run during an installation, in their order.

@@ -9,8 +9,8 @@ use super::manager::Kind;
 use super::packages::{Packages, members};
 use crate::inspect::Inspection;
 use crate::inspect::read_files::is_platform_file;
-use crate::node::package::Package;
-use crate::{java, node};
+use crate::languages::node::package::Package;
+use crate::languages::{java, node};
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Shipping {

@@ -5,8 +5,8 @@ use anyhow::bail;
 use super::draft::{Draft, one_after_another};
 use super::nixpacks;
 use crate::compose::Node;
+use crate::languages::own_image;
 use crate::note::Note;
-use crate::own_image;
 
 pub(super) fn read(mut top: Node, draft: &mut Draft<'_>) -> anyhow::Result<()> {
     let (mut build, mut deploy) = (top.take("build"), top.take("deploy"));

@@ -7,7 +7,8 @@ use quick_xml::events::Event;
 
 use crate::inspect::Inspection;
 use crate::inspect::read_files::GRADLE;
-use crate::{python_packages, xml};
+use crate::languages::python_packages;
+use crate::xml;
 
 /// Of all languages, since a Dockerfile may build any. An invalid file declares nothing; the build says what is wrong.
 pub(super) fn of(files: &Inspection) -> BTreeSet<String> {

@@ -16,8 +16,9 @@ use pontoon_model::{AppName, InvalidName, Language, Release, SettingKey, Setting
 use crate::detect::Detected;
 use crate::history::History;
 use crate::inspect::Inspection;
+use crate::languages::ruby;
 use crate::note::listed;
-use crate::{dotenv, ruby};
+use pontoon_kit::dotenv;
 
 /// A kind of database, and its drivers. Of the SQL databases, the first that fits is taken.
 const DRIVERS: [(&str, &str); 4] = [
@@ -205,8 +206,8 @@ impl NewApp<'_> {
         let has = |path: &str| is_meant(path) && (self.files.has_file(path) || self.files.has_folder(path));
         // Other runtimes have npm only while they build.
         let is_node = self.detected.builder.name().starts_with("node");
-        let has_script = is_node && crate::node::scripts(self.files).contains_key("migrate");
-        crate::migrations::command(&has).or(has_script.then_some("npm run migrate")).map(str::to_owned)
+        let has_script = is_node && crate::languages::node::scripts(self.files).contains_key("migrate");
+        crate::languages::migrations::command(&has).or(has_script.then_some("npm run migrate")).map(str::to_owned)
     }
 
     /// A release command would migrate a file in a container of its own.

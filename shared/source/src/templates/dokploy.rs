@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::{Rendered, Route, Setting, random, references};
 use crate::compose::upload::FOLDER;
 use crate::compose::{Entry, Kind, Node, Tree, Values};
-use crate::dotenv;
+use pontoon_kit::dotenv;
 
 /// Of variables that refer to each other.
 const MAX_DEPTH: usize = 16;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pontoon_api::ChangeEnv;
-use pontoon_source::dotenv;
+use pontoon_kit::dotenv;
 
 use crate::pages::prelude::*;
 

@@ -4,13 +4,13 @@
 use pontoon_api::builds::runtimes::{self, Known};
 use pontoon_model::Runtime;
 
-use super::error::SourceError;
-use super::inspect::Inspection;
-use super::note::Note;
+use crate::error::SourceError;
+use crate::inspect::Inspection;
+use crate::note::Note;
 
 /// A version, or a range of versions, that a source asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(crate) struct Wanted {
     /// As in `3.12.1`, `>=3.10,<4`, `^20 || ^22` or `~> 3.3`.
     pub text: String,
     /// Where it says so, as in `.python-version`.
@@ -18,12 +18,12 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    pub(super) fn new(text: impl Into<String>, from: &'static str) -> Self {
+    pub(crate) fn new(text: impl Into<String>, from: &'static str) -> Self {
         Self { text: text.into().trim().to_owned(), from }
     }
 
     /// Of a file such as `.nvmrc`. It may have comments, settings, and several versions of which the first counts.
-    pub(super) fn of_file(text: &str, from: &'static str) -> Option<Self> {
+    pub(crate) fn of_file(text: &str, from: &'static str) -> Option<Self> {
         let is_setting = |line: &str| line.starts_with(char::is_alphabetic) && line.contains('=');
         let mut lines = text.split(['\n', '\r']).filter_map(|line| line.split('#').next()).map(str::trim);
         lines.find(|line| !line.is_empty() && !is_setting(line)).map(|line| Self::new(line, from))
@@ -37,7 +37,7 @@ impl Wanted {
     }
 
     /// The first patch of a runtime that will do, if it names one.
-    pub(super) fn least_patch(&self, known: &Known) -> Option<String> {
+    pub(crate) fn least_patch(&self, known: &Known) -> Option<String> {
         let lower_bounds = self.text.split("||").filter_map(|range| range.split('<').next()?.split(" - ").next());
         let named = lower_bounds.filter_map(|bound| Self::new(bound, self.from).versions().next());
         named.filter(|version| version.starts_with(&format!("{}.", known.version))).min_by_key(|one| numbers(one))
@@ -45,7 +45,7 @@ impl Wanted {
 }
 
 /// The version of `.tool-versions`, which asdf and mise read: `NAME VERSION` per line.
-pub(super) fn from_asdf(files: &Inspection, name: &str) -> Option<Wanted> {
+pub(crate) fn from_asdf(files: &Inspection, name: &str) -> Option<Wanted> {
     let lines = files.text(".tool-versions")?.split(['\n', '\r']);
     let mut words =
         lines.map(str::split_whitespace).find_map(|mut words| (words.next() == Some(name)).then_some(words))?;
@@ -53,18 +53,18 @@ pub(super) fn from_asdf(files: &Inspection, name: &str) -> Option<Wanted> {
 }
 
 /// The first of what a source asks for that can be had. If there is none, it is the first of all, which is then refused.
-pub(super) fn first_available(language: &str, wanted: [Option<Wanted>; 3]) -> Option<Wanted> {
+pub(crate) fn first_available(language: &str, wanted: [Option<Wanted>; 3]) -> Option<Wanted> {
     let mut wanted = wanted.into_iter().flatten();
     wanted.clone().find(|wanted| choose(language, Some(wanted), None).is_ok()).or_else(|| wanted.next())
 }
 
 /// Chooses a runtime of `language`. `last` is that of the app's last release, which may be in another language.
-pub(super) fn choose(language: &str, wanted: Option<&Wanted>, last: Option<&Runtime>) -> Result<Known, SourceError> {
+pub(crate) fn choose(language: &str, wanted: Option<&Wanted>, last: Option<&Runtime>) -> Result<Known, SourceError> {
     choose_locked(language, wanted, &[], last)
 }
 
 /// Like [`choose`], among the versions that a lock file allows. An app keeps its version in any case, since that has built it before.
-pub(super) fn choose_locked(
+pub(crate) fn choose_locked(
     language: &str,
     wanted: Option<&Wanted>,
     locked: &[Wanted],
@@ -102,7 +102,7 @@ pub(super) fn choose_locked(
 }
 
 /// `now` is in Unix milliseconds.
-pub(super) fn end_of_life(known: &Known, now: u64) -> Option<Note> {
+pub(crate) fn end_of_life(known: &Known, now: u64) -> Option<Note> {
     let today = pontoon_kit::clock::rfc3339(now / 1000);
     let month = today.get(.."2027-01".len())?;
     let current = runtimes::of_language(known.language).find(|other| !other.has_ended(month));
@@ -114,7 +114,7 @@ pub(super) fn end_of_life(known: &Known, now: u64) -> Option<Note> {
 }
 
 /// Whether a version such as `3.13`, whatever its patch, satisfies a requirement as npm, pip, Poetry, Bundler and Composer write it.
-pub(super) fn satisfies(version: &str, wanted: &str) -> bool {
+pub(crate) fn satisfies(version: &str, wanted: &str) -> bool {
     let version = numbers(version);
     wanted.replace("||", "|").split('|').any(|range| {
         // npm's `18 - 22`, and operators that stand apart from their version.

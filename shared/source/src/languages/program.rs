@@ -2,11 +2,11 @@
 
 use pontoon_api::manifest::Manifest;
 
-use super::error::SourceError;
-use super::rules::Web;
+use crate::error::SourceError;
+use crate::languages::rules::Web;
 
 /// Chooses the only program, else the one with the name of the app's package, else the one named like the app.
-pub(super) fn choose(programs: &[String], package: Option<&str>, manifest: &Manifest) -> Result<Web, SourceError> {
+pub(crate) fn choose(programs: &[String], package: Option<&str>, manifest: &Manifest) -> Result<Web, SourceError> {
     let app = manifest.name.as_ref().map(|name| name.as_str());
     let named = |wanted: Option<&str>| programs.iter().find(|name| Some(name.as_str()) == wanted);
     let chosen = match programs {

@@ -3,15 +3,15 @@
 use pontoon_api::builds::runtimes;
 use pontoon_api::manifest::Manifest;
 
-use super::error::SourceError;
-use super::inspect::Inspection;
-use super::inspect::read_files::{GRADLE, GRADLE_SETTINGS};
-use super::note::Note;
-use super::rules::{Rules, Web};
-use super::versions::{self, Wanted};
-use super::xml;
+use crate::error::SourceError;
+use crate::inspect::Inspection;
+use crate::inspect::read_files::{GRADLE, GRADLE_SETTINGS};
+use crate::languages::rules::{Rules, Web};
+use crate::languages::versions::{self, Wanted};
+use crate::note::Note;
+use crate::xml;
 
-pub(super) const RULES: Rules = Rules {
+pub(crate) const RULES: Rules = Rules {
     language: "java",
     manifests: &["pom.xml", "build.gradle", "build.gradle.kts", "settings.gradle", "settings.gradle.kts"],
     files: &["*.jar", "*.war"],
@@ -44,7 +44,7 @@ fn compatible(files: &Inspection) -> Option<Wanted> {
 }
 
 /// Spring Boot supports Java 11 since 2.1.
-pub(super) fn needs_version_8(files: &Inspection) -> bool {
+pub(crate) fn needs_version_8(files: &Inspection) -> bool {
     let of_parent = |name| xml::values_in(files.text("pom.xml").unwrap_or_default(), "parent", name).concat();
     let is_old = ["1.", "2.0."].iter().any(|start| of_parent("version").starts_with(start));
     let asks_for_another =
@@ -52,7 +52,7 @@ pub(super) fn needs_version_8(files: &Inspection) -> bool {
     of_parent("artifactId") == "spring-boot-starter-parent" && is_old && !asks_for_another
 }
 
-pub(super) fn other_version(files: &Inspection, chosen: u32) -> Option<Note> {
+pub(crate) fn other_version(files: &Inspection, chosen: u32) -> Option<Note> {
     let (named, from) = toolchain(files).or_else(|| pinned(files)).or_else(|| target(files))?;
     (named != chosen).then(|| {
         Note::info(format!(
@@ -64,7 +64,7 @@ pub(super) fn other_version(files: &Inspection, chosen: u32) -> Option<Note> {
 
 /// Whether a build file names a group, an artifact or a plugin that begins so. Those of Gradle are programs, so any
 /// mention counts.
-pub(super) fn uses(files: &Inspection, name: &str) -> bool {
+pub(crate) fn uses(files: &Inspection, name: &str) -> bool {
     let poms = files.texts().filter(|(path, _)| path.rsplit('/').next() == Some("pom.xml"));
     let mut names = poms.flat_map(|(_, text)| ["groupId", "artifactId"].map(|tag| xml::values(text, tag))).flatten();
     names.any(|found| found.starts_with(name))
@@ -72,7 +72,7 @@ pub(super) fn uses(files: &Inspection, name: &str) -> bool {
 }
 
 /// `None` for an app that comes built.
-pub(super) fn compile(files: &Inspection) -> Result<Option<String>, SourceError> {
+pub(crate) fn compile(files: &Inspection) -> Result<Option<String>, SourceError> {
     if files.has_file("pom.xml") {
         let maven = if files.has_file("mvnw") { "sh ./mvnw" } else { "mvn" };
         let settings = if files.has_file("settings.xml") { " --settings settings.xml" } else { "" };
@@ -177,9 +177,9 @@ const START: &str = "bin/web";
 
 #[cfg(test)]
 mod tests {
-    use super::super::detect;
-    use super::super::inspect::Files;
     use super::*;
+    use crate::detect;
+    use crate::inspect::Files;
 
     #[test]
     fn the_version_is_found_where_each_tool_has_it() {

@@ -6,37 +6,37 @@ use pontoon_api::manifest::Manifest;
 use pontoon_kit::dockerfile::{Dockerfile, Entrypoint};
 use pontoon_model::{Architecture, Runtime};
 
-use super::error::SourceError;
-use super::inspect::Inspection;
-use super::inspect::saved_image::{images, saved_images};
-use super::note::Note;
-use super::path::normalized;
-use super::procfile::Commands;
-use super::rules::{Rules, Web};
+use crate::error::SourceError;
+use crate::inspect::Inspection;
+use crate::inspect::saved_image::{images, saved_images};
+use crate::languages::rules::{Rules, Web};
+use crate::note::Note;
+use crate::path::normalized;
+use crate::procfile::Commands;
 
-pub(super) const DOCKERFILE: Rules =
+pub(crate) const DOCKERFILE: Rules =
     Rules { language: "dockerfile", manifests: &[], files: &[], version: |_| None, web: of_dockerfile };
-pub(super) const SAVED: Rules =
+pub(crate) const SAVED: Rules =
     Rules { language: "image", manifests: &[], files: &[], version: |_| None, web: of_saved };
 
 /// Programs that run their arguments.
 const WRAPPERS: [&str; 7] = ["--", "-c", "exec", "tini", "dumb-init", "env", "docker-entrypoint.sh"];
 
-pub(super) fn path_of<'a>(files: &'a Inspection, manifest: &'a Manifest) -> &'a str {
+pub(crate) fn path_of<'a>(files: &'a Inspection, manifest: &'a Manifest) -> &'a str {
     manifest.build.dockerfile.as_deref().map(normalized).or_else(|| files.dockerfile()).unwrap_or("Dockerfile")
 }
 
-pub(super) fn entrypoint(files: &Inspection, dockerfile: &str) -> Option<Entrypoint> {
+pub(crate) fn entrypoint(files: &Inspection, dockerfile: &str) -> Option<Entrypoint> {
     Dockerfile::parse(files.text(normalized(dockerfile))?).ok()?.entrypoint()
 }
 
 /// Where the Dockerfile runs the app, without a trailing slash.
-pub(super) fn working_folder(files: &Inspection, manifest: &Manifest) -> Option<String> {
+pub(crate) fn working_folder(files: &Inspection, manifest: &Manifest) -> Option<String> {
     let dockerfile = Dockerfile::parse(files.text(path_of(files, manifest))?).ok()?;
     Some(dockerfile.working_folder()?.trim_end_matches('/').to_owned())
 }
 
-pub(super) fn volumes(files: &Inspection, manifest: &Manifest) -> Vec<String> {
+pub(crate) fn volumes(files: &Inspection, manifest: &Manifest) -> Vec<String> {
     let dockerfile = files.text(path_of(files, manifest)).and_then(|text| Dockerfile::parse(text).ok());
     dockerfile
         .iter()
@@ -47,14 +47,14 @@ pub(super) fn volumes(files: &Inspection, manifest: &Manifest) -> Vec<String> {
 }
 
 /// The names of the Dockerfile's `ARG`s.
-pub(super) fn arguments(files: &Inspection, manifest: &Manifest) -> std::collections::BTreeSet<String> {
+pub(crate) fn arguments(files: &Inspection, manifest: &Manifest) -> std::collections::BTreeSet<String> {
     let dockerfile = files.text(path_of(files, manifest)).and_then(|text| Dockerfile::parse(text).ok());
     dockerfile.iter().flat_map(Dockerfile::arguments).map(str::to_owned).collect()
 }
 
 /// The commands of a Procfile become the arguments of the image's `ENTRYPOINT`, which may start the same server for each of them. That
 /// is refused for an app that `is_new`.
-pub(super) fn check_entrypoint(
+pub(crate) fn check_entrypoint(
     files: &Inspection,
     manifest: &Manifest,
     procfile: &Commands,
@@ -103,7 +103,7 @@ fn own_command(build: Vec<(&'static str, String)>) -> Web {
 }
 
 /// The architecture of the saved image in a source.
-pub(super) fn architecture(files: &Inspection) -> Option<Architecture> {
+pub(crate) fn architecture(files: &Inspection) -> Option<Architecture> {
     files.text(images(files).first()?["Config"].as_str()?)?.parse().ok()
 }
 

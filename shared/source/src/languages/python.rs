@@ -2,15 +2,15 @@
 
 use pontoon_api::manifest::Manifest;
 
-use super::error::SourceError;
-use super::inspect::Inspection;
-use super::inspect::read_files::{IN_PYTHON_PACKAGE, PYTHON_MODULES};
-use super::note::listed;
-use super::python_packages::packages;
-use super::rules::{Rules, Web};
-use super::versions::{self, Wanted};
+use crate::error::SourceError;
+use crate::inspect::Inspection;
+use crate::inspect::read_files::{IN_PYTHON_PACKAGE, PYTHON_MODULES};
+use crate::languages::python_packages::packages;
+use crate::languages::rules::{Rules, Web};
+use crate::languages::versions::{self, Wanted};
+use crate::note::listed;
 
-pub(super) const RULES: Rules = Rules {
+pub(crate) const RULES: Rules = Rules {
     language: "python",
     manifests: &["requirements.txt", "pyproject.toml", "Pipfile"],
     files: &["app.py", "wsgi.py", "main.py", "manage.py"],
@@ -52,7 +52,7 @@ fn modules_of_package(files: &Inspection) -> Vec<(String, String)> {
 
 /// The same for the module that `flask run` would import.
 fn modules_of_flaskenv(files: &Inspection) -> Vec<(String, String)> {
-    let variables = crate::dotenv::parse(files.text(".flaskenv").unwrap_or_default()).unwrap_or_default();
+    let variables = pontoon_kit::dotenv::parse(files.text(".flaskenv").unwrap_or_default()).unwrap_or_default();
     let name = variables.get("FLASK_APP").and_then(|value| value.split(':').next()).map(module_of);
     let Some(name) = name.filter(|name| is_plain(name)) else { return Vec::new() };
     [format!("{name}.py"), format!("{name}/__init__.py")].map(|path| (path, name.clone())).into()
@@ -67,7 +67,7 @@ fn module_of(path: &str) -> String {
 }
 
 /// The server that a start command calls although the app does not list it.
-pub(super) fn unlisted_server(files: &Inspection, command: &str) -> Option<&'static str> {
+pub(crate) fn unlisted_server(files: &Inspection, command: &str) -> Option<&'static str> {
     let is_called =
         |server: &&str| command.split(['&', ';']).any(|part| part.split_whitespace().next() == Some(server));
     ["gunicorn", "uvicorn"].into_iter().find(is_called).filter(|server| !packages(files).contains(*server))
@@ -228,8 +228,8 @@ fn is_function(line: &str, name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::inspect::Files;
     use super::*;
+    use crate::inspect::Files;
 
     #[test]
     fn the_version_is_found_where_each_tool_has_it() {

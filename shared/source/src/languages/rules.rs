@@ -5,10 +5,10 @@ use pontoon_api::manifest::Manifest;
 use crate::error::SourceError;
 use crate::evidence::Evidence;
 use crate::inspect::Inspection;
-use crate::versions::Wanted;
+use crate::languages::versions::Wanted;
 
 /// How apps in one language are recognized and started.
-pub(super) struct Rules {
+pub(crate) struct Rules {
     /// As in `images/runtimes`.
     pub language: &'static str,
     /// Files that list an app's packages: one of them shows the language. `*.jar` stands for any such file of the top
@@ -24,7 +24,7 @@ pub(super) struct Rules {
 
 /// How the process `web` starts.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Web {
+pub(crate) struct Web {
     pub command: String,
     /// What it was derived from.
     pub because: Evidence,

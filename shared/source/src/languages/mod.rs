@@ -1,16 +1,34 @@
 //! The languages that are detected, and which of them a source is written in.
 
+pub(crate) mod dotnet;
+pub(crate) mod go;
+pub(crate) mod installer;
+pub(crate) mod java;
+pub(crate) mod locks;
+pub mod migrations;
+pub(crate) mod node;
+pub(crate) mod own_image;
+pub(crate) mod php;
+pub(crate) mod program;
+pub(crate) mod python;
+pub(crate) mod python_packages;
+pub(crate) mod python_wheels;
+pub(crate) mod ruby;
+pub(crate) mod rules;
+pub(crate) mod rust;
+pub(crate) mod site;
+pub(crate) mod versions;
+
 use pontoon_api::builds::runtimes::Known;
 use pontoon_api::manifest::Manifest;
 use pontoon_model::{ProcessName, Runtime};
 
-use super::error::SourceError;
-use super::evidence::Evidence;
-use super::inspect::{Inspection, saved_image};
-use super::path::normalized;
-use super::procfile::Commands;
-use super::rules::{Rules, Web};
-use super::{dotnet, go, java, node, own_image, php, python, ruby, rust, site};
+use self::rules::{Rules, Web};
+use crate::error::SourceError;
+use crate::evidence::Evidence;
+use crate::inspect::{Inspection, saved_image};
+use crate::path::normalized;
+use crate::procfile::Commands;
 
 /// In the order in which their files count.
 const ALL: [&Rules; 9] = [

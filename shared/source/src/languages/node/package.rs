@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::super::inspect::Inspection;
 use crate::error::SourceError;
+use crate::inspect::Inspection;
 
 /// How many scripts may call each other in a row; more is a loop.
 const MAX_CALLS: u8 = 5;

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use pontoon_api::manifest::Manifest;
 
-use super::error::SourceError;
-use super::inspect::Inspection;
-use super::rules::{Rules, Web};
-use super::site;
-use super::versions::{self, Wanted};
+use crate::error::SourceError;
+use crate::inspect::Inspection;
+use crate::languages::rules::{Rules, Web};
+use crate::languages::site;
+use crate::languages::versions::{self, Wanted};
 
-pub(super) const RULES: Rules = Rules { language: "ruby", manifests: &["Gemfile"], files: &[], version, web };
+pub(crate) const RULES: Rules = Rules { language: "ruby", manifests: &["Gemfile"], files: &[], version, web };
 
 /// Gems that serve Rack apps, and their commands.
 const SERVERS: [(&str, &str); 5] = [
@@ -106,13 +106,13 @@ fn production(files: &Inspection) -> impl Iterator<Item = &str> {
 }
 
 /// The folder in which a Rails app has its SQLite databases in production, unless it has code there, too.
-pub(super) fn sqlite_folder(files: &Inspection) -> Option<&'static str> {
+pub(crate) fn sqlite_folder(files: &Inspection) -> Option<&'static str> {
     let is_in_storage = |value: &str| value.split([' ', '"', '\'']).any(|word| word.starts_with("storage/"));
     production(files).any(|line| line.trim().strip_prefix("database:").is_some_and(is_in_storage)).then_some("storage")
 }
 
 /// The names of a Rails app's databases besides its first, unless they are elsewhere or copies.
-pub(super) fn further_databases(files: &Inspection) -> Vec<String> {
+pub(crate) fn further_databases(files: &Inspection) -> Vec<String> {
     const MOST: usize = 16;
     let lines = Vec::from_iter(production(files).filter(|line| !line.trim().is_empty()));
     let mut names = Vec::new();
@@ -131,15 +131,15 @@ pub(super) fn further_databases(files: &Inspection) -> Vec<String> {
 }
 
 /// The Debian packages that the app's gems need.
-pub(super) fn packages(files: &Inspection) -> Vec<String> {
+pub(crate) fn packages(files: &Inspection) -> Vec<String> {
     let gems = gems(files);
     PACKAGES.iter().filter(|(gem, _)| gems.contains(gem)).map(|(_, package)| (*package).to_owned()).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::inspect::Files;
     use super::*;
+    use crate::inspect::Files;
 
     #[test]
     fn a_version_that_can_be_had_comes_first() {

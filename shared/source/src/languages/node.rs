@@ -9,22 +9,22 @@ use pontoon_api::manifest::Manifest;
 
 use self::frameworks::{Framework, Makes};
 use self::package::Package;
-use super::error::SourceError;
-use super::inspect::Inspection;
-use super::note::listed;
-use super::path::normalized;
-use super::rules::{Rules, Web};
-use super::site;
-use super::versions::{self, Wanted};
+use crate::error::SourceError;
+use crate::inspect::Inspection;
+use crate::languages::rules::{Rules, Web};
+use crate::languages::site;
+use crate::languages::versions::{self, Wanted};
+use crate::note::listed;
+use crate::path::normalized;
 
-pub(super) const RULES: Rules =
+pub(crate) const RULES: Rules =
     Rules { language: "node", manifests: &["package.json"], files: &["server.js"], version, web };
 
 /// What a start command of a Node app begins with.
-pub(super) const PROGRAMS: [&str; 6] = ["node", "npm", "npx", "yarn", "pnpm", "bun"];
+pub(crate) const PROGRAMS: [&str; 6] = ["node", "npm", "npx", "yarn", "pnpm", "bun"];
 
 /// What runs the scripts of package.json by their names.
-pub(super) const SCRIPT_RUNNERS: [&str; 8] =
+pub(crate) const SCRIPT_RUNNERS: [&str; 8] =
     ["npm", "yarn", "pnpm", "bun", "run-s", "run-p", "npm-run-all", "concurrently"];
 
 /// Files that mark the top of a monorepo, besides `workspaces` in package.json.
@@ -36,7 +36,7 @@ fn version(files: &Inspection) -> Option<Wanted> {
 }
 
 /// `folder` is empty, or ends with a slash.
-pub(super) fn version_in(files: &Inspection, folder: &str) -> Option<Wanted> {
+pub(crate) fn version_in(files: &Inspection, folder: &str) -> Option<Wanted> {
     let text = |file: &str| files.text(&format!("{folder}{file}")).or(files.text(file));
     let own = [".nvmrc", ".node-version"].into_iter().find_map(|file| Wanted::of_file(text(file)?, file));
     let package = Package::at(files, &format!("{folder}package.json"));
@@ -45,23 +45,23 @@ pub(super) fn version_in(files: &Inspection, folder: &str) -> Option<Wanted> {
 }
 
 /// Whether a build could make a folder that the source does not have.
-pub(super) fn has_build(files: &Inspection) -> bool {
+pub(crate) fn has_build(files: &Inspection) -> bool {
     let has_build = |package: Package| package.builds() || frameworks::of(&package, files).is_some();
     // An invalid package.json is reported later.
     files.has_file("package.json") && Package::of(files).map_or(true, has_build)
 }
 
 /// What `npm start` would give the app, which starts without npm.
-pub(super) fn variables_of_npm(files: &Inspection) -> Vec<(String, String)> {
+pub(crate) fn variables_of_npm(files: &Inspection) -> Vec<(String, String)> {
     Package::of(files).map(|package| package.variables()).unwrap_or_default()
 }
 
-pub(super) fn is_standalone_next(files: &Inspection) -> bool {
+pub(crate) fn is_standalone_next(files: &Inspection) -> bool {
     frameworks::is_set(files, &["next.config.js", "next.config.mjs", "next.config.ts"], "output:standalone")
 }
 
 /// The scripts of package.json by their names.
-pub(super) fn scripts(files: &Inspection) -> BTreeMap<String, String> {
+pub(crate) fn scripts(files: &Inspection) -> BTreeMap<String, String> {
     Package::of(files).map(|package| package.scripts()).unwrap_or_default()
 }
 

@@ -65,8 +65,6 @@ fn to_timestamp(time: &ZonedDateTime) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
-    use pontoon_kit::clock::{parse_rfc3339, rfc3339};
-
     use super::*;
 
     fn job(schedule: &str, timezone: Option<&str>) -> Job {
@@ -82,11 +80,11 @@ mod tests {
     fn clock_changes_neither_skip_nor_repeat_a_daily_job() {
         let runs = |schedule: &str, zone, from: &str, count| {
             let schedule = Schedule::of(&job(schedule, zone)).unwrap();
-            let mut time = Timestamp(parse_rfc3339(from).unwrap());
+            let mut time = Timestamp(from.parse::<jiff::Timestamp>().unwrap().as_millisecond().cast_unsigned());
             let next = || {
                 time = schedule.next(time).unwrap();
                 assert_eq!(schedule.last(time), Some(time));
-                rfc3339(time.0 / 1000)
+                jiff::Timestamp::from_millisecond(time.0.cast_signed()).unwrap().to_string()
             };
             std::iter::repeat_with(next).take(count).collect::<Vec<_>>().join(" ")
         };

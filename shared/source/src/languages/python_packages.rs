@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use super::inspect::Inspection;
-use super::installer::Installer;
+use crate::inspect::Inspection;
+use crate::languages::installer::Installer;
 
 /// The packages that an app asks for: lower case, with extras, without versions.
-pub(super) fn packages(files: &Inspection) -> BTreeSet<String> {
+pub(crate) fn packages(files: &Inspection) -> BTreeSet<String> {
     let mut packages = BTreeSet::new();
     requirements(files).iter().for_each(|requirement| add(requirement, &mut packages));
     packages
 }
 
 /// Those that its installer reads, as they are written, such as `Flask==3.0`.
-pub(super) fn requirements(files: &Inspection) -> Vec<String> {
+pub(crate) fn requirements(files: &Inspection) -> Vec<String> {
     let mut all = Vec::new();
     match Installer::of_python(files) {
         Installer::Pip => in_requirements(files, &mut all),
@@ -29,7 +29,7 @@ pub(super) fn requirements(files: &Inspection) -> Vec<String> {
 }
 
 /// The Debian packages without which some of them cannot be imported.
-pub(super) fn debian_packages(files: &Inspection) -> Vec<String> {
+pub(crate) fn debian_packages(files: &Inspection) -> Vec<String> {
     let (own, needs) = (packages(files), [("gitpython", "git"), ("python-magic", "file")]);
     needs.into_iter().filter(|(package, _)| own.contains(*package)).map(|(_, needed)| needed.to_owned()).collect()
 }

@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use pontoon_api::manifest::Manifest;
 use serde_json::Value;
 
-use super::error::SourceError;
-use super::inspect::Inspection;
-use super::path::normalized;
-use super::rules::{Rules, Web};
-use super::versions::{self, Wanted};
+use crate::error::SourceError;
+use crate::inspect::Inspection;
+use crate::languages::rules::{Rules, Web};
+use crate::languages::versions::{self, Wanted};
+use crate::path::normalized;
 
-pub(super) const RULES: Rules =
+pub(crate) const RULES: Rules =
     Rules { language: "php", manifests: &["composer.json"], files: &["index.php", "public/index.php"], version, web };
 
 /// Only the images of PHP have it.
-pub(super) const SERVER: &str = "/pontoon/serve-php";
+pub(crate) const SERVER: &str = "/pontoon/serve-php";
 
 /// The folders that frameworks serve, the top folder, and those of plain apps.
 const ROOTS: [&str; 10] = ["public", "web", "html", "webroot", "www", "pub", ".", "public_html", "htdocs", "src"];
@@ -59,7 +59,7 @@ fn version(files: &Inspection) -> Option<Wanted> {
 }
 
 /// The only script of the whole app, if that is in its top folder. `serve-php` makes it the first page.
-pub(super) fn only_script(files: &Inspection) -> Option<&str> {
+pub(crate) fn only_script(files: &Inspection) -> Option<&str> {
     match files.paths().filter(|path| path.ends_with(".php")).count() {
         1 => files.find("*.php"),
         _ => None,
@@ -90,7 +90,7 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
 }
 
 /// The Debian packages of the extensions that the app, or a package in its lock file, requires.
-pub(super) fn packages(files: &Inspection, version: &str) -> Vec<String> {
+pub(crate) fn packages(files: &Inspection, version: &str) -> Vec<String> {
     let required: BTreeSet<&str> = ["composer.json", "composer.lock"]
         .into_iter()
         .filter_map(|file| files.text(file)?.split("\"packages-dev\"").next())
@@ -104,8 +104,8 @@ pub(super) fn packages(files: &Inspection, version: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::inspect::Files;
     use super::*;
+    use crate::inspect::Files;
 
     #[test]
     fn a_version_that_can_be_had_comes_first() {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::inspect::Inspection;
-use crate::versions::Wanted;
+use crate::languages::versions::Wanted;
 
 /// Each must be satisfied.
 pub(crate) fn of(language: &str, files: &Inspection) -> Vec<Wanted> {

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use pontoon_api::manifest::Manifest;
 use serde::Deserialize;
 
-use super::error::SourceError;
-use super::inspect::Inspection;
-use super::path::normalized;
-use super::program;
-use super::rules::{Rules, Web};
-use super::versions::Wanted;
+use crate::error::SourceError;
+use crate::inspect::Inspection;
+use crate::languages::program;
+use crate::languages::rules::{Rules, Web};
+use crate::languages::versions::Wanted;
+use crate::path::normalized;
 
-pub(super) const RULES: Rules = Rules { language: "rust", manifests: &["Cargo.toml"], files: &[], version, web };
+pub(crate) const RULES: Rules = Rules { language: "rust", manifests: &["Cargo.toml"], files: &[], version, web };
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -50,7 +50,7 @@ struct Workspace {
 const PACKAGES: [(&str, &str); 2] = [("mysqlclient-sys", "default-libmysqlclient-dev"), ("pq-sys", "libpq-dev")];
 
 /// The Debian packages that crates of the lock file need, besides those that the images have.
-pub(super) fn packages(files: &Inspection) -> Vec<String> {
+pub(crate) fn packages(files: &Inspection) -> Vec<String> {
     let lock = files.text("Cargo.lock").unwrap_or_default();
     let is_locked = |name: &str| lock.contains(&format!("name = \"{name}\""));
     PACKAGES.iter().filter(|(name, _)| is_locked(name)).map(|(_, package)| (*package).to_owned()).collect()
@@ -152,9 +152,9 @@ fn programs_of(files: &Inspection, folder: &str, manifest: &CargoToml) -> Vec<St
 
 #[cfg(test)]
 mod tests {
-    use super::super::detect;
-    use super::super::inspect::Files;
     use super::*;
+    use crate::detect;
+    use crate::inspect::Files;
 
     #[test]
     fn web_runs_what_cargo_run_would_or_the_program_named_like_the_app() {

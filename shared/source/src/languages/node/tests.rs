@@ -1,8 +1,8 @@
 //! Tables of projects, by their package.json, with how they are built and started.
 
-use super::super::detect;
-use super::super::inspect::Files;
 use super::*;
+use crate::detect;
+use crate::inspect::Files;
 
 /// What a project becomes: its command and what that was derived from. The command of files to serve follows `files:`.
 fn detected(package: &str, others: Files) -> (String, String) {

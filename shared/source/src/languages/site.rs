@@ -2,13 +2,13 @@
 
 use pontoon_api::manifest::{Manifest, StaticSection};
 
-use super::error::SourceError;
-use super::evidence::Evidence;
-use super::inspect::Inspection;
-use super::path::normalized;
-use super::rules::{Rules, Web};
+use crate::error::SourceError;
+use crate::evidence::Evidence;
+use crate::inspect::Inspection;
+use crate::languages::rules::{Rules, Web};
+use crate::path::normalized;
 
-pub(super) const RULES: Rules = Rules {
+pub(crate) const RULES: Rules = Rules {
     language: "static",
     manifests: &[],
     files: &["index.html", "public/index.html", STATICFILE],
@@ -72,7 +72,7 @@ fn staticfile(text: &str) -> Result<StaticSection, SourceError> {
 }
 
 /// Serves the folder `root`, which is empty for the top one, and `fallback` for paths that it does not have.
-pub(super) fn command(root: &str, fallback: Option<&str>) -> String {
+pub(crate) fn command(root: &str, fallback: Option<&str>) -> String {
     let root = if root.is_empty() { "." } else { root };
     match fallback {
         // Served anyway, with the status that belongs to it.

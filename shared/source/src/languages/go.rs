@@ -6,14 +6,14 @@ use std::path::Path;
 use pontoon_api::builds::runtimes;
 use pontoon_api::manifest::Manifest;
 
-use super::error::SourceError;
-use super::inspect::Inspection;
-use super::path::normalized;
-use super::program;
-use super::rules::{Rules, Web};
-use super::versions::Wanted;
+use crate::error::SourceError;
+use crate::inspect::Inspection;
+use crate::languages::program;
+use crate::languages::rules::{Rules, Web};
+use crate::languages::versions::Wanted;
+use crate::path::normalized;
 
-pub(super) const RULES: Rules = Rules { language: "go", manifests: &["go.mod", "go.work"], files: &[], version, web };
+pub(crate) const RULES: Rules = Rules { language: "go", manifests: &["go.mod", "go.work"], files: &[], version, web };
 
 /// That of the `toolchain` line or the `go` line. Both name the least version, so one that is too old asks for nothing.
 fn version(files: &Inspection) -> Option<Wanted> {
@@ -28,7 +28,7 @@ fn version(files: &Inspection) -> Option<Wanted> {
 }
 
 /// What `go build` gets.
-pub(super) fn packages(files: &Inspection) -> Vec<String> {
+pub(crate) fn packages(files: &Inspection) -> Vec<String> {
     if let Some(chosen) = chosen_for_heroku(files) {
         return chosen.split_whitespace().map(str::to_owned).collect();
     }
@@ -65,7 +65,7 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
     program::choose(&programs, module, manifest)
 }
 
-pub(super) fn programs(files: &Inspection) -> Vec<String> {
+pub(crate) fn programs(files: &Inspection) -> Vec<String> {
     folders(files).iter().map(|folder| name_of(files, folder).to_owned()).collect()
 }
 
@@ -110,9 +110,9 @@ fn directive<'a>(text: &'a str, name: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::detect;
-    use super::super::inspect::Files;
     use super::*;
+    use crate::detect;
+    use crate::inspect::Files;
 
     const MAIN: &str = "// Says hello.\n\n/* package x */ package main\n";
 

@@ -5,20 +5,20 @@ use pontoon_api::manifest::Manifest;
 use crate::error::SourceError;
 use crate::inspect::Inspection;
 use crate::inspect::read_files::{DOTNET_PROPERTIES, is_dotnet_project};
+use crate::languages::rules::{Rules, Web};
+use crate::languages::versions::Wanted;
 use crate::note::listed;
-use crate::rules::{Rules, Web};
-use crate::versions::Wanted;
 use crate::xml;
 use pontoon_kit::shell::quoted;
 
-pub(super) const RULES: Rules =
+pub(crate) const RULES: Rules =
     Rules { language: "dotnet", manifests: &["*.csproj", "*.fsproj", "*.sln", "*.slnx"], files: &[], version, web };
 
 fn projects(files: &Inspection) -> impl Iterator<Item = (&str, &str)> {
     files.texts().filter(|(path, _)| is_dotnet_project(path))
 }
 
-pub(super) fn web_projects(files: &Inspection) -> Vec<(&str, &str)> {
+pub(crate) fn web_projects(files: &Inspection) -> Vec<(&str, &str)> {
     let is_web = |text| xml::values(text, "Sdk").iter().any(|sdk| sdk.starts_with("Microsoft.NET.Sdk.Web"));
     projects(files).filter(|(_, text)| is_web(text)).collect()
 }
@@ -58,7 +58,7 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     Ok(Web { command, because: path.to_owned().into(), is_site: false, build: Vec::new() })
 }
 
-pub(super) fn compile(files: &Inspection) -> Result<String, SourceError> {
+pub(crate) fn compile(files: &Inspection) -> Result<String, SourceError> {
     let options = "--artifacts-path /tmp/artifacts --disable-build-servers -p:UseAppHost=false";
     Ok(format!("dotnet publish {} -o publish {options}", quoted(&format!("./{}", project(files)?.0))))
 }

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use pontoon_api::builds::runtimes::{self, Known};
 
 use crate::inspect::Inspection;
-use crate::python_packages;
-use crate::versions::{Wanted, satisfies};
+use crate::languages::python_packages;
+use crate::languages::versions::{Wanted, satisfies};
 
 const PYTHONS: [&str; 5] = ["3.8", "3.9", "3.10", "3.11", "3.12"];
 /// For each of `PYTHONS`, a package's first version with a Linux wheel for the Python after it.

@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use super::super::inspect::Inspection;
 use super::package::Package;
 use crate::error::SourceError;
+use crate::inspect::Inspection;
 
 #[derive(Debug, Clone)]
 pub(super) struct Framework {
