@@ -9,7 +9,7 @@ use pontoon_model::{AppName, Timestamp};
 
 use crate::apps::plan::{drain, gc, overdue, rollout};
 use crate::command::ApplyPlan;
-use crate::data::{adoption, postgres_replication};
+use crate::data::{adoption, replication};
 use crate::machines::liveness;
 use crate::planner::observed::Observed;
 use crate::planner::{Draft, Plan, PlanInput};
@@ -73,7 +73,7 @@ fn pass<'a>(
     liveness::step(&mut draft, seen);
     builds::plan::step(&mut draft);
     overdue::step(&mut draft);
-    postgres_replication::plan::step(&mut draft);
+    replication::plan::step(&mut draft);
     projects::plan::step(&mut draft);
     rollout::step(&mut draft, adoption::plan::holds);
     drain::step(&mut draft);

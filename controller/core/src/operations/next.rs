@@ -14,7 +14,7 @@ use super::{data_rollback, image_update, import, rescue, returning};
 use crate::apps::commands::{ChangeEnv, RunOneOff};
 use crate::apps::commands::{Rollback, RollbackFiles};
 use crate::data::commands::{SetReplicated, StartVolumeTask};
-use crate::data::postgres_replication::Members;
+use crate::data::replication::Members;
 use crate::data::volume_replica;
 use crate::planner::PlanInput;
 use crate::state::State;

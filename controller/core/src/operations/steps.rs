@@ -7,7 +7,7 @@ use pontoon_model::operations::{Author, Backup, ImportSource, Kind, Plan, Script
 use pontoon_model::{AppName, HostName, Link, PostgresVersion, ProjectName, VolumeAction};
 use pontoon_model::{Deleted, Deletion, ServiceSettings};
 
-use crate::data::postgres_replication::plan::servos::is_scaled_to_zero;
+use crate::data::replication::plan::servos::is_scaled_to_zero;
 use crate::data::rescue::{attempt, outstanding};
 use crate::level;
 use crate::outcome::Rejected;

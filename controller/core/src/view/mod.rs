@@ -13,7 +13,7 @@ use pontoon_model::{
     ServiceSettings, Servo, ServoId, ServoSpec, SideRelease, Size, VolumeMount, VolumesRow,
 };
 
-use crate::data::postgres_replication;
+use crate::data::replication;
 use crate::level;
 use crate::placement::groups;
 use crate::state::State;
@@ -177,7 +177,7 @@ fn servo_spec<E>(
         volumes: BTreeMap::new(),
         names: Vec::new(),
         container_suffix: Some(format!("{}.{}", servo.app, servo.process)),
-        member: postgres_replication::orders(state, servo, open)?,
+        member: replication::orders(state, servo, open)?,
         leased: crate::data::volume_replica::is_leased(state, servo),
         container: release.settings.container.clone(),
         group: groups::spec(state, servo),

@@ -9,8 +9,8 @@ use pontoon_model::{
     Timestamp, VolumesRow,
 };
 
-use crate::data::postgres_replication::Members;
 use crate::data::recovery::{DataCopy, newest_copy};
+use crate::data::replication::Members;
 use crate::data::{volume_replica, volumes};
 use crate::planner::op::Op;
 use crate::state::State;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pontoon_core::command::*;
-use pontoon_core::data::postgres_replication::Members;
+use pontoon_core::data::replication::Members;
 use pontoon_core::planner::op::ReplicationChange;
 use pontoon_core::{Op, level, plan};
 use pontoon_model::DeploymentId;

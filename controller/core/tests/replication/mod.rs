@@ -10,7 +10,7 @@ mod valkey;
 use std::time::Duration;
 
 use pontoon_core::command::*;
-use pontoon_core::data::postgres_replication::Survives;
+use pontoon_core::data::replication::Survives;
 use pontoon_core::planner::op::ReplicationChange as Change;
 use pontoon_core::view::internal_names;
 use pontoon_core::{RejectedKind, State, check};

@@ -10,7 +10,7 @@ use pontoon_model::{
     VolumeSnapshot, VolumesRow,
 };
 
-use super::postgres_replication::Members;
+use super::replication::Members;
 use super::volumes;
 use crate::state::State;
 

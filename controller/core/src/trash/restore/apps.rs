@@ -4,7 +4,7 @@
 use pontoon_model::git::GitRow;
 use pontoon_model::{App, AppName, Build, Deletion, Deployment, Domain, Layout, LogDrain, PortRow, Release, Webhook};
 
-use crate::data::{postgres_replication, volumes};
+use crate::data::{replication, volumes};
 use crate::observability::commands::{PutLogDrain, PutWebhook};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::rules;
@@ -146,7 +146,7 @@ impl State {
         };
         if let Some(data) = self.volumes_of(name) {
             let memory = volumes::loader_size(self, name).memory;
-            postgres_replication::check_room(self, name, &data.host, memory, layout).map_err(add_them)?;
+            replication::check_room(self, name, &data.host, memory, layout).map_err(add_them)?;
         }
         self.check_volumes_not_older(name).map_err(add_them)?;
         self.add_replication(name, layout);

@@ -3,7 +3,7 @@
 use pontoon_api::data::replication::{Member, Replication};
 use pontoon_api::states::{MemberRole, MemberState, Survives};
 use pontoon_core::State;
-use pontoon_core::data::postgres_replication::{self, Members};
+use pontoon_core::data::replication::{self, Members};
 use pontoon_model::{self as model, AppName, HostState, Layout, MemberId, ServoStatus, Standing};
 use pontoon_proto::ReportedUsage;
 
@@ -22,9 +22,9 @@ pub(crate) fn replication(state: &State, app: &AppName, usage: &[ReportedUsage])
         failover_possible: members.can_fail_over(),
         settled: members.is_settled(),
         survives: match members.survives() {
-            postgres_replication::Survives::Site => Survives::Site,
-            postgres_replication::Survives::Host => Survives::Host,
-            postgres_replication::Survives::Nothing => Survives::Nothing,
+            replication::Survives::Site => Survives::Site,
+            replication::Survives::Host => Survives::Host,
+            replication::Survives::Nothing => Survives::Nothing,
         },
         members: members.all().map(|(id, row)| member(members, id, row, usage)).collect(),
         survivor: members.survivor().ok(),

@@ -8,7 +8,7 @@ use pontoon_api::Changed;
 use pontoon_api::data::replication::{ForceFailover, ReplicasSet, SetReplicas};
 use pontoon_api::data::services::UpdateService;
 use pontoon_core::command;
-use pontoon_core::data::postgres_replication::check_room;
+use pontoon_core::data::replication::check_room;
 use pontoon_core::data::{volume_replica, volumes};
 use pontoon_model::operations::Step;
 use pontoon_model::{AppName, Capability, Failover, Layout, ServiceSettings};

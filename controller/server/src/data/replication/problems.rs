@@ -6,7 +6,7 @@ use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::{MemberRole, MemberState, ServiceState};
 use pontoon_core::State;
-use pontoon_core::data::postgres_replication::{Members, Survives, is_home};
+use pontoon_core::data::replication::{Members, Survives, is_home};
 use pontoon_model::{AppName, Engine, HostState, Layout, Stage};
 
 use super::describe;

@@ -8,7 +8,7 @@ use pontoon_api::data::services::{AttachTo, ChangeLinks, CreateService, ForkedDa
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
 use pontoon_core::command::{self, StartOperation, StepCommand};
-use pontoon_core::data::postgres_replication::check_room;
+use pontoon_core::data::replication::check_room;
 use pontoon_core::data::{volume_replica, volumes};
 use pontoon_core::operations::steps::{self, NewService};
 use pontoon_model::CollectMap;

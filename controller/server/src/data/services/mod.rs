@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use pontoon_api::data::services::{Attachment, Service, lacks_reader};
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
-use pontoon_core::data::postgres_replication::Members;
+use pontoon_core::data::replication::Members;
 use pontoon_model::{AppName, Link, ReplicationRow, Runtime, ServiceSettings};
 use pontoon_proto::ReportedUsage;
 

@@ -5,7 +5,7 @@ use pontoon_api::data::replication::SetReplicas;
 use pontoon_api::data::volumes::Volume;
 use pontoon_api::observability::outages::{Remedy, RemedyChange};
 use pontoon_core::State;
-use pontoon_core::data::{postgres_replication, volume_replica, volumes};
+use pontoon_core::data::{replication, volume_replica, volumes};
 use pontoon_core::what_if::outage::Effect;
 use pontoon_model::{AppName, Engine, Failover, Layout, MemoryBytes, ProcessName, ServiceSettings};
 
@@ -44,9 +44,8 @@ pub(super) fn of(state: &State, app: &AppName, effect: &Effect, measured: &[Volu
 }
 
 fn can_stream(state: &State, app: &AppName) -> bool {
-    let has_room = |host| {
-        postgres_replication::check_room(state, app, host, volumes::total_memory(state, app), Layout::Two).is_ok()
-    };
+    let has_room =
+        |host| replication::check_room(state, app, host, volumes::total_memory(state, app), Layout::Two).is_ok();
     state.engine_of(app) == Engine::Valkey
         && state.replication_of(app).is_none()
         && volume_replica::wanted(state, app) != Some(Failover::Auto)
@@ -61,7 +60,7 @@ fn copy_for(state: &State, app: &AppName) -> Option<(&'static str, Option<Failov
     (!has_copy && volume_replica::wanted(state, app) != Some(Failover::Auto)).then_some(())?;
     let row = state.volumes_of(app)?;
     if state.service(app).is_some_and(|service| service.kind == ServiceSettings::POSTGRES) {
-        postgres_replication::check_room(state, app, &row.host, volumes::total_memory(state, app), Layout::Two).ok()?;
+        replication::check_room(state, app, &row.host, volumes::total_memory(state, app), Layout::Two).ok()?;
         return Some(("a standby, which takes over by itself and loses no commit", None));
     }
     volume_replica::setting::changeable_release(state, app, Some(Failover::Auto)).ok()?;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pontoon_core::State;
 use pontoon_core::command::{Advance, NoteDrill};
-use pontoon_core::data::postgres_replication::Members;
+use pontoon_core::data::replication::Members;
 use pontoon_model::operations::Cause;
 use pontoon_model::operations::drill::{Drill, Probe, Probed};
 use pontoon_model::{HostState, OperationId, SiteName, Timestamp};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use pontoon_model::{Layout, MemberState, Protection, Stage};
 
 use super::{Draft, ReplicationChange as Change, has_passed};
-use crate::data::postgres_replication::Members;
+use crate::data::replication::Members;
 
 /// How long commits wait for a standby that runs, but does not replicate. That is enough to connect to a new primary.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use pontoon_model::{HostState, Member, MemberState, Stage, Standing};
 
 use super::{Draft, ReplicationChange as Change, has_passed, protection, servos};
-use crate::data::postgres_replication::Members;
-use crate::data::postgres_replication::ballot::Vote;
+use crate::data::replication::Members;
+use crate::data::replication::ballot::Vote;
 
 /// How long an election waits for standbys beyond its quorum. Their reports make up for a member whose disk was put back to an
 /// earlier state, if no serial shows that.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use pontoon_model::{HostState, Member, MemberId, MemberState, Protection, Stage, Standing};
 
 use super::{Draft, ReplicationChange as Change, has_passed, servos};
-use crate::data::postgres_replication::{Members, is_home};
+use crate::data::replication::{Members, is_home};
 
 /// How long a member may be away before it is replaced: longer than a reboot or a usual outage, as a new one copies all data.
 const REPLACED_AFTER: Duration = Duration::from_secs(30 * 60);

@@ -10,7 +10,7 @@ use pontoon_model::{
 
 use super::{Draft, Op, ReplicationChange as Change, decide, has_passed};
 use crate::apps::plan::rollout;
-use crate::data::postgres_replication::Members;
+use crate::data::replication::Members;
 use crate::data::wal_archive;
 use crate::placement;
 use crate::state::State;

@@ -11,7 +11,7 @@ use pontoon_model::{
 use super::Members;
 use crate::apps::plan::rollout;
 use crate::data::commands::{ForcePrimary, ReportMembers, SetReplicated};
-use crate::data::{postgres_replication, volumes};
+use crate::data::{replication, volumes};
 use crate::level;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::placement::{self, RunsOn, Want};
@@ -35,7 +35,7 @@ impl State {
             (Some(row), true) if row.layout != *layout => {
                 if let Some(data) = self.volumes_of(app) {
                     let memory = volumes::loader_size(self, app).memory;
-                    postgres_replication::check_room(self, app, &data.host, memory, *layout)?;
+                    replication::check_room(self, app, &data.host, memory, *layout)?;
                 }
                 row.members.values().for_each(|member| self.touch_assignment(&member.host));
                 self.put_replication(ReplicationRow { layout: *layout, ..ReplicationRow::clone(&row) });
@@ -90,7 +90,7 @@ impl State {
         if self.running_server_of(app).is_none() {
             return Err(Rejected::conflict(format!("{app} is not running; see `pontoon db show {app}`")));
         }
-        postgres_replication::check_room(self, app, &data.host, volumes::loader_size(self, app).memory, layout)
+        replication::check_room(self, app, &data.host, volumes::loader_size(self, app).memory, layout)
     }
 
     pub(crate) fn force_primary(&mut self, ForcePrimary { app, member }: &ForcePrimary) -> Outcome {
