@@ -46,3 +46,7 @@ fn ask(prompt: &str) -> anyhow::Result<String> {
     io::stdin().read_line(&mut answer).context("cannot read the answer")?;
     Ok(answer.trim().to_owned())
 }
+
+pub(crate) fn can_ask() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}

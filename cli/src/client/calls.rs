@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use serde::de::DeserializeOwned;
 
 use super::{ByteStream, Client, ClientError, EventStream, INDEX_HEADER, LineStream, OnSent, Outgoing, Upload, broken};
 use crate::pack::Packed;
+use crate::progress::{self, Progress};
 
 /// A whole response.
 struct Received {
@@ -57,6 +59,20 @@ impl Client {
         let upload = Some(Upload { head: Bytes::new(), paths: vec![archive.to_owned()], size, on_sent });
         let outgoing = Outgoing { upload, ..Outgoing::new(call.into_request()) };
         self.fetch(&outgoing).await?.parse(&outgoing)
+    }
+
+    /// Like [`Self::upload`], and shows how far it is.
+    pub(crate) async fn upload_shown<T: DeserializeOwned>(
+        &self,
+        call: Call<T>,
+        archive: &Path,
+        size: u64,
+        progress: &Arc<Progress>,
+    ) -> Result<T, ClientError> {
+        progress.now(&format!("uploading {}", progress::size(size)));
+        let shown = Arc::downgrade(progress);
+        let on_sent = Arc::new(move |done| shown.upgrade().into_iter().for_each(|shown| shown.bytes(done, size)));
+        self.upload(call, archive, size, on_sent).await
     }
 
     /// Sends a call whose body is `head`, followed by archives.

@@ -25,7 +25,7 @@ use crate::error::{Interrupted, report};
 use crate::progress::Progress;
 use crate::runtime::block_on;
 use crate::session::Session;
-use crate::verb::builds::deploy;
+use crate::verb::builds::{deploy, deploy_args};
 use crate::verb::observability::dashboard;
 use crate::{output, role};
 
@@ -173,7 +173,7 @@ async fn serve(
 /// Deploys `path` and returns the app. After a failure the cluster keeps running, so that the user can fix the source
 /// and deploy again.
 async fn try_deploy(session: &Session, path: &Path) -> anyhow::Result<Option<App>> {
-    match deploy::run(session, deploy::DeployArgs::for_dev(path.to_owned())).await {
+    match deploy::run(session, deploy_args::DeployArgs::for_dev(path.to_owned())).await {
         Ok(name) => Ok(Some(session.client.send(call::show_app(&name)).await?)),
         Err(error) if error.is::<Interrupted>() => Err(error),
         Err(error) => {

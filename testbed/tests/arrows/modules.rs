@@ -30,7 +30,14 @@ const CLI: &[&[&str]] = &[
     &["context", "client", "session", "follow", "publisher", "release_ref", "findings", "wait", "operation"],
     // The features.
     &["verb::access", "verb::observability", "verb::machines", "verb::apps"],
-    &["verb::scaling", "verb::builds", "verb::traffic", "verb::data"],
+    &["verb::scaling", "verb::builds::releases", "verb::builds::canary", "verb::builds::deploy_args"],
+    // The steps of a deploy, and then the commands that deploy.
+    &["verb::builds::staged", "verb::builds::secrets", "verb::builds::which_app", "verb::builds::origin"],
+    &["verb::builds::retry", "verb::builds::settings", "verb::builds::dry_run", "verb::builds::launch"],
+    &["verb::builds::deploy", "verb::builds::unattended", "verb::builds::compose", "verb::builds::template"],
+    &["verb::builds::git", "verb::builds::import", "verb::builds::build", "verb::builds::deployments"],
+    &["verb::builds::rollback", "verb::builds::registry", "verb::builds::base_images", "verb::builds::images"],
+    &["verb::builds", "verb::traffic", "verb::data"],
     &["verb::projects", "verb::mcp"],
     // What wires them.
     &["verb", "dev", "command"],

@@ -1,5 +1,7 @@
 //! `pontoon deploy compose.yaml`
 
+pub(crate) mod follow;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,13 +13,12 @@ use pontoon_source::compose::{self, Options, Service, Values};
 use pontoon_source::secrets::secret_warning;
 use serde_json::json;
 
-use super::deploy::DeployArgs;
-use super::project::follow;
+use super::deploy_args::DeployArgs;
 use crate::args::Format;
 use crate::compose::Disk;
 use crate::error::Usage;
 use crate::output::{self, table};
-use crate::progress::{Progress, size};
+use crate::progress::Progress;
 use crate::session::Session;
 
 /// A compose file on this machine.
@@ -104,9 +105,8 @@ pub(super) async fn upload(
     pull: bool,
 ) -> anyhow::Result<u64> {
     let progress = Arc::new(Progress::start());
-    progress.now(&format!("uploading {}", size(total)));
     let call = call::deploy_project(name, &DeployProjectQuery { pull, ..DeployProjectQuery::default() });
-    let plan = session.client.upload(call, archive, total, super::origin::reporter(&progress, total)).await;
+    let plan = session.client.upload_shown(call, archive, total, &progress).await;
     drop(progress);
     let plan = plan.map_err(|error| match error.code() {
         Some(_) => anyhow::Error::from(error).context(format!("{name} was not deployed")),

@@ -16,7 +16,7 @@ use pontoon_source::{Detected, History, Prepared, proposal};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::deploy::{DeployArgs, manifest_of, note_compose_file};
+use super::deploy_args::{DeployArgs, manifest_of, note_compose_file};
 use super::origin::{length_of, pack_on_thread, processes};
 use super::{releases, which_app};
 use crate::args::{Format, GlobalArgs};

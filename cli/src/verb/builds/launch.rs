@@ -13,7 +13,7 @@ use pontoon_api::{App, ErrorCode, Source, call};
 use pontoon_model::{AppName, ProcessName};
 use pontoon_source::{History, Prepared, listed, proposal};
 
-use super::deploy::DeployArgs;
+use super::deploy_args::DeployArgs;
 use super::{dry_run, which_app};
 use crate::client::Client;
 use crate::{operation, output};
@@ -100,7 +100,7 @@ pub(super) async fn for_repository(
     repository: &ConnectGit,
     consent: Consent,
 ) -> anyhow::Result<()> {
-    if !consent.yes && !which_app::can_ask() {
+    if !consent.yes && !crate::confirm::can_ask() {
         return Ok(());
     }
     match client.send(call::show_app(app)).await {

@@ -4,16 +4,16 @@
 mod base_images;
 mod build;
 mod canary;
-mod compose;
+pub(crate) mod compose;
 pub(crate) mod deploy;
+pub(crate) mod deploy_args;
 mod deployments;
 mod dry_run;
 pub(crate) mod git;
 mod images;
 mod import;
 pub(crate) mod launch;
-mod origin;
-pub(crate) mod project;
+pub(crate) mod origin;
 mod registry;
 mod releases;
 mod retry;
@@ -33,7 +33,7 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Build an app from a directory and deploy it
-    Deploy(Box<deploy::DeployArgs>),
+    Deploy(Box<deploy_args::DeployArgs>),
     /// Show or change an app's commands, port, health check and volumes
     #[command(subcommand)]
     Settings(settings::Verb),

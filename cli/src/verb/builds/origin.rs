@@ -8,15 +8,15 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::query::UploadQuery;
-use pontoon_api::{Call, DownloadSource, Source, call};
+use pontoon_api::{DownloadSource, Source, call};
 use pontoon_model::{AppName, ProcessName};
 use pontoon_source::secrets::secret_warning;
 
-use super::deploy::DeployArgs;
-use super::{releases, unattended};
-use crate::client::{Client, OnSent};
+use super::deploy_args::DeployArgs;
+use super::releases;
+use crate::client::Client;
 use crate::output;
-use crate::pack::{self, Packed};
+use crate::pack::{self, Limits, Packed};
 use crate::progress::{Progress, size};
 
 pub(super) enum Origin {
@@ -51,12 +51,21 @@ impl Origin {
     }
 }
 
+pub(crate) async fn pack(folder: &Path, manifest: Option<&Path>) -> anyhow::Result<Packed> {
+    let (folder, manifest) = (folder.to_owned(), manifest.map(Path::to_owned));
+    on_thread(move || Ok(pack::pack_with(&folder, manifest.as_deref(), Limits::default())?)).await
+}
+
 /// Packs on another thread, so that Ctrl-C works meanwhile.
+async fn on_thread(pack: impl FnOnce() -> anyhow::Result<Packed> + Send + 'static) -> anyhow::Result<Packed> {
+    pontoon_kit::spawn_blocking(pack).await.context("packing failed unexpectedly")?
+}
+
 pub(super) async fn pack_on_thread(args: &DeployArgs) -> anyhow::Result<Packed> {
     let (path, Some(image)) = (args.path.clone(), args.image.clone()) else {
-        return unattended::pack(&args.path, args.manifest.as_deref()).await;
+        return pack(&args.path, args.manifest.as_deref()).await;
     };
-    unattended::on_thread(move || Ok(pack::pack_image(&path, &image)?)).await
+    on_thread(move || Ok(pack::pack_image(&path, &image)?)).await
 }
 
 /// Names the files that were left out, and those that look like secrets.
@@ -100,37 +109,17 @@ pub(super) async fn send(
     let call = call::upload_source(app, query);
     match origin {
         Origin::Packed(packed) => {
-            let mut source = upload(client, call, packed.file.path(), packed.size, progress).await?;
+            let mut source = client.upload_shown(call, packed.file.path(), packed.size, progress).await?;
             let printed = report(packed, false);
             source.notes.retain(|note| !printed.contains(note));
             Ok(source)
         }
-        Origin::File(path, size) => upload(client, call, path, *size, progress).await,
+        Origin::File(path, size) => Ok(client.upload_shown(call, path, *size, progress).await?),
         Origin::Url(url) => {
             progress.now("a controller is downloading the archive");
             Ok(client.send(call::download_source(app, &DownloadSource { url: url.to_owned() })).await?)
         }
     }
-}
-
-pub(super) async fn upload(
-    client: &Client,
-    call: Call<Source>,
-    archive: &Path,
-    total: u64,
-    progress: &Arc<Progress>,
-) -> anyhow::Result<Source> {
-    progress.now(&format!("uploading {}", size(total)));
-    Ok(client.upload(call, archive, total, reporter(progress, total)).await?)
-}
-
-pub(super) fn reporter(progress: &Arc<Progress>, total: u64) -> OnSent {
-    let progress = Arc::downgrade(progress);
-    Arc::new(move |done| {
-        if let Some(progress) = progress.upgrade() {
-            progress.bytes(done, total);
-        }
-    })
 }
 
 pub(super) fn describe(source: &Source, origin: &Origin, image: Option<&str>) -> String {

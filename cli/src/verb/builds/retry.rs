@@ -6,7 +6,7 @@ use pontoon_api::{Build, call};
 use pontoon_model::AppName;
 
 use super::canary;
-use super::deploy::DeployArgs;
+use super::deploy_args::DeployArgs;
 use crate::client::{Client, ClientError};
 use crate::progress::Progress;
 use crate::session::{Session, app_of};

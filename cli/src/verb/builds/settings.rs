@@ -8,6 +8,7 @@ use pontoon_api::builds::settings::{AppSettings, ChangeSettings, DeployedCode};
 use pontoon_api::call;
 use pontoon_model::{AppName, SettingKey, StoredSettings, check_stored_settings};
 
+use super::deploy_args::parse_setting;
 use super::retry;
 use crate::args::{AppArg, WaitArg};
 use crate::client::Client;
@@ -20,7 +21,7 @@ pub enum Verb {
     /// Store settings, and deploy with them: the latest deploy if it has failed, or else the live code
     Set {
         /// start=COMMAND, build=COMMAND, release=COMMAND, port=NUMBER, health=PATH, health=tcp or volume.NAME=PATH
-        #[arg(required = true, value_name = "KEY=VALUE", value_parser = parse_pair)]
+        #[arg(required = true, value_name = "KEY=VALUE", value_parser = parse_setting)]
         pairs: Vec<(SettingKey, String)>,
         #[command(flatten)]
         change: ChangeArgs,
@@ -50,13 +51,6 @@ pub struct ChangeArgs {
     /// Deploy the live code, even if a later deploy has failed
     #[arg(long)]
     live: bool,
-}
-
-pub(super) fn parse_pair(text: &str) -> Result<(SettingKey, String), String> {
-    let (key, value) = text.split_once('=').ok_or("write KEY=VALUE, with quotes around a value that has spaces")?;
-    let key: SettingKey = key.parse()?;
-    key.check(value)?;
-    Ok((key, value.to_owned()))
 }
 
 pub(super) fn collect(pairs: &[(SettingKey, String)]) -> anyhow::Result<StoredSettings> {

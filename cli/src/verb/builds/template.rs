@@ -9,7 +9,7 @@ use pontoon_api::projects::{DeployTemplate, ProjectPlan, PutTemplateSource, Temp
 use pontoon_api::query::TemplateQuery;
 use pontoon_model::{ProjectName, slug};
 
-use super::project::follow;
+use super::compose::follow;
 use crate::args::Format;
 use crate::client::Client;
 use crate::confirm::{self, YesArg};

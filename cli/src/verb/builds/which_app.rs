@@ -1,6 +1,6 @@
 //! Chooses the app that a folder is deployed to, and whether it may be created.
 
-use std::io::{self, IsTerminal};
+use std::io::{self};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -9,7 +9,7 @@ use pontoon_api::call;
 use pontoon_kit::file;
 use pontoon_model::AppName;
 
-use super::deploy::DeployArgs;
+use super::deploy_args::DeployArgs;
 use crate::client::Client;
 use crate::error::Usage;
 use crate::manifest::Manifest;
@@ -123,10 +123,6 @@ pub(super) fn name_from_folder(path: &Path) -> Option<AppName> {
     let name = pontoon_model::slug(folder.file_name()?.to_str()?);
     let name = name.get(..AppName::MAX_LEN).unwrap_or(&name);
     name.trim_end_matches('-').parse().ok()
-}
-
-pub(crate) fn can_ask() -> bool {
-    io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
 /// `default` is the answer if the user only presses Enter.

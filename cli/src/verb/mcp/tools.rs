@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 use super::answer::{Secrets, marked};
 use crate::client::Client;
 use crate::manifest::{self, Manifest};
-use crate::verb::builds::{launch, unattended};
+use crate::verb::builds::{launch, origin};
 use crate::verb::projects::{self, FileArgs};
 use crate::wait;
 
@@ -198,7 +198,7 @@ async fn deploy(client: &Client, app: &AppName, folder: Option<PathBuf>, no_data
     let is_database = client.send(call::list_services()).await?.iter().any(|service| service.name == *app);
     ensure!(!is_database, "{app} is a database, and this would replace its server; ask the person to change it");
     let secrets = Secrets::of(client, app).await?;
-    let packed = unattended::pack(&folder, None).await?;
+    let packed = origin::pack(&folder, None).await?;
     let upload = call::upload_source(app, &UploadQuery { plan: true, ..UploadQuery::default() });
     let source = client.upload(upload, packed.file.path(), packed.size, Arc::new(drop)).await?;
     let set_up = launch::unasked(client, app, &source, no_database).await?;

@@ -12,7 +12,7 @@ use super::load::Wanted;
 use super::plan::{Action, Change, Plan, Problem};
 use crate::client::Client;
 use crate::pack::Packed;
-use crate::verb::builds::unattended;
+use crate::verb::builds::origin;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum SiteLoss {
@@ -66,7 +66,7 @@ async fn describe(change: &Change, is_joined: bool, archives: &mut Vec<Packed>) 
         Action::CreateProject => return Ok(dry_run::Change::CreateProject),
         Action::ShareSecrets(set) => return Ok(dry_run::Change::ShareSecrets(set.clone())),
         Action::Deploy { source, manifest, variables } => {
-            let packed = archives.push_mut(unattended::pack(source, manifest.as_deref()).await?);
+            let packed = archives.push_mut(origin::pack(source, manifest.as_deref()).await?);
             AppChange::Deploy { bytes: packed.size, variables: variables.clone() }
         }
         Action::Request(request) => request.clone(),

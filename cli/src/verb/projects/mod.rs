@@ -4,6 +4,7 @@
 //! the two, [`dry_run`] asks a controller what would become of it, and [`apply`] carries it out.
 
 mod apply;
+mod commands;
 mod compare;
 mod current;
 mod dry_run;
@@ -21,7 +22,6 @@ use crate::args::GlobalArgs;
 use crate::client::Client;
 use crate::output;
 use crate::session::Session;
-use crate::verb::builds;
 use current::Current;
 use load::Wanted;
 use plan::Plan;
@@ -39,7 +39,7 @@ pub enum Command {
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     #[command(flatten)]
-    Commands(builds::project::Verb),
+    Commands(commands::Verb),
     /// Write a project's apps, databases and settings as one file, without the values of secrets
     Export(export::ExportArgs),
     /// Show what `apply` would change; the exit code is 3 if there is anything
@@ -73,7 +73,7 @@ pub struct FileArgs {
 /// Returns the exit code.
 pub fn run(Command::Project(verb): Command, global: &GlobalArgs) -> anyhow::Result<u8> {
     match verb {
-        Verb::Commands(verb) => Session::run(global, async |session| builds::project::run(session, verb).await),
+        Verb::Commands(verb) => Session::run(global, async |session| commands::run(session, verb).await),
         Verb::Export(args) => Session::run(global, async |session| export::run(session, args).await),
         Verb::Plan(args) => return Session::run(global, async |session| print_plan(session, &args).await),
         Verb::Apply(args) => Session::run(global, async |session| apply::run(session, &args).await),

@@ -121,7 +121,7 @@ async fn add_with_consent(session: &Session, app: &AppName, mut request: AddDoma
         "Get certificates for HTTPS from Let's Encrypt? That agrees to its terms, at {}",
         AcmeSettings::LETS_ENCRYPT_TERMS
     );
-    if !added.awaits_consent || !which_app::can_ask() || !which_app::confirm(&question, true)? {
+    if !added.awaits_consent || !crate::confirm::can_ask() || !which_app::confirm(&question, true)? {
         return Ok(added);
     }
     request.agree_tos = true;

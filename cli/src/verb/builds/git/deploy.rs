@@ -13,7 +13,8 @@ use crate::output;
 use crate::pack::Packed;
 use crate::session::Session;
 use crate::verb::builds::compose;
-use crate::verb::builds::deploy::{self, DeployArgs};
+use crate::verb::builds::deploy;
+use crate::verb::builds::deploy_args::DeployArgs;
 
 const HERE: Repository<'_> = Repository { git: &|| std::process::Command::new("git") };
 /// Locked while a commit is deployed.

@@ -16,7 +16,7 @@ use crate::output;
 use crate::session::{Session, app_of};
 use crate::silent::read_login;
 use crate::verb::apps::env::{parse_file, parse_pair};
-use crate::verb::builds::deploy::parse_process;
+use crate::verb::builds::deploy_args::parse_process;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {

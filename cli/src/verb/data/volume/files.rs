@@ -105,11 +105,9 @@ pub(super) async fn import(session: &Session, args: ImportArgs) -> anyhow::Resul
     let packed =
         (!is_file).then(|| pack(&source)).transpose().with_context(|| format!("cannot pack {}", source.display()))?;
     let archive = packed.as_ref().map_or(source.as_path(), NamedTempFile::path);
-    let (total, shown) = (fs::metadata(archive)?.len(), Arc::downgrade(&progress));
-    progress.now(&format!("uploading {}", size(total)));
-    let on_sent = Arc::new(move |done| shown.upgrade().into_iter().for_each(|shown| shown.bytes(done, total)));
+    let total = fs::metadata(archive)?.len();
     let query = ImportQuery { outside_links: args.allow_outside_links };
-    let id = client.upload(call::import_volume(&app, volume, &query), archive, total, on_sent).await?.index;
+    let id = client.upload_shown(call::import_volume(&app, volume, &query), archive, total, &progress).await?.index;
     drop(progress);
     let data =
         task::follow(session, &app, &VolumeAction::Import { volume: volume.to_owned(), generation: 0 }, id).await?;

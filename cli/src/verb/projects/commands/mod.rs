@@ -1,7 +1,6 @@
 //! `pontoon project`: apps and databases with their members, and the services of a compose file or a template.
 
 mod env;
-pub(super) mod follow;
 mod network;
 mod team;
 
