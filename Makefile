@@ -164,7 +164,7 @@ advisories: ## known flaws of dependencies; fails if their database cannot be re
 
 check: lint rustdoc book ## lint, rustdoc and book; changes no file of the repository
 
-lint: ## formatting, clippy, shellcheck, ruff, actionlint, guides, dependencies, budgets, ansible
+lint: ## formatting, clippy, shellcheck, ruff, mypy, actionlint, guides, dependencies, budgets, ansible
 	@hack/setup.sh --checks
 	$(CARGO) fmt --all --check
 	hack/check-scripts.sh
