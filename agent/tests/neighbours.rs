@@ -10,9 +10,9 @@ use pontoon_agent::runtime::fake::FakeRuntime;
 use pontoon_kit::{Authority, Credentials, Role, rpc, tls};
 use pontoon_model::*;
 use pontoon_proto::services::{Neighbours, NeighboursClient, NeighboursServer};
-use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, TunnelAnswer, TunnelPart, blobs};
+use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, blobs};
 use tokio::sync::Semaphore;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status};
 
 use crate::support::{Controller, Host, servo};
 
@@ -27,11 +27,6 @@ struct Other(Arc<dyn Fn() -> Parts + Send + Sync>);
 
 impl Neighbours for Other {
     type GetBlobStream = Parts;
-    type TunnelStream = TunnelAnswer;
-
-    async fn tunnel(&self, _: Request<Streaming<TunnelPart>>) -> Result<Response<TunnelAnswer>, Status> {
-        Err(Status::unimplemented("no tunnels here"))
-    }
 
     async fn get_blob(&self, _: Request<BlobRequest>) -> Result<Response<Parts>, Status> {
         Ok(Response::new((self.0)()))

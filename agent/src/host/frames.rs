@@ -18,7 +18,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-/// Its name in ALPN. Released agents do not offer it, and are called through gRPC.
+/// Its name in ALPN.
 pub(crate) const PROTOCOL: &[u8] = b"pontoon-tunnel/1";
 
 const LENGTH_BYTES: usize = size_of::<u32>();

@@ -11,16 +11,14 @@ use pontoon_model::{BlobRef, Digest, HostName, MemoryBytes};
 use pontoon_proto::blobs::PART_BYTES;
 use pontoon_proto::drills;
 use pontoon_proto::services::{Neighbours, NeighboursServer};
-use pontoon_proto::{
-    BlobPart, BlobRequest, MAX_MESSAGE_BYTES, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest, headers,
-};
+use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, TunnelRequest, headers};
 use pontoon_relay::SERVO_PROTOCOL;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::ReaderStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 use super::servos;
 use crate::board::BoardFeed;
@@ -160,16 +158,6 @@ impl Server {
 
 impl Neighbours for Server {
     type GetBlobStream = ReceiverStream<Result<BlobPart, Status>>;
-    type TunnelStream = TunnelAnswer;
-
-    async fn tunnel(&self, request: Request<Streaming<TunnelPart>>) -> Result<Response<TunnelAnswer>, Status> {
-        let caller = rpc::caller(&request, Role::Agent)?;
-        let (TunnelPart::Request(request), tunnel, answer) = Tunnel::serve(request.into_inner()).await? else {
-            return Err(Status::invalid_argument("the first part of a tunnel is its request"));
-        };
-        pontoon_kit::spawn(self.admit(&caller, &request)?.serve(request.purpose, tunnel));
-        Ok(answer)
-    }
 
     async fn get_blob(&self, request: Request<BlobRequest>) -> Result<Response<Self::GetBlobStream>, Status> {
         let host = rpc::caller(&request, Role::Agent)?.id;

@@ -45,21 +45,16 @@ struct Known {
     list: KnownHosts,
     /// Several hosts have the same location only if they share a machine.
     by_location: BTreeMap<Location, Vec<KnownHost>>,
-    /// Sites where every agent accepts tunnels.
-    encrypted: BTreeSet<SiteName>,
 }
 
 impl Known {
     fn new(list: KnownHosts) -> Self {
         let mut by_location: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        let mut encrypted: BTreeSet<_> = list.hosts.iter().map(|host| host.site.clone()).collect();
         for host in &list.hosts {
-            match host.servo_ip {
-                Some(ip) => by_location.entry((host.site.clone(), ip)).or_default().push(host.clone()),
-                None => drop(encrypted.remove(&host.site)),
-            }
+            let Some(ip) = host.servo_ip else { continue };
+            by_location.entry((host.site.clone(), ip)).or_default().push(host.clone());
         }
-        Self { list, by_location, encrypted }
+        Self { list, by_location }
     }
 }
 
@@ -96,14 +91,8 @@ impl Hosts {
         tunnel::as_socket(opened.stream.ok_or(io::ErrorKind::ConnectionRefused)?).await
     }
 
-    /// Agents and controllers of released versions know no tunnels.
-    fn may_be_plain(&self, location: &Location) -> bool {
-        let (site, _) = location;
-        if *site == self.own_site || self.plain_between_sites {
-            return true;
-        }
-        let known = self.known.load();
-        !known.encrypted.contains(site) && !known.by_location.contains_key(location)
+    fn may_be_plain(&self, (site, _): &Location) -> bool {
+        *site == self.own_site || self.plain_between_sites
     }
 
     /// Asks the hosts at `location` until one connects to the servo.
@@ -133,36 +122,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_own_site_and_released_agents_get_plain_text_also_after_a_restart() {
+    async fn only_the_own_site_gets_plain_text_and_the_hosts_are_known_after_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         let credentials = Credentials::new(Authority::create().unwrap().issue(Role::Balancer, "b").unwrap()).unwrap();
         let open =
             |plain| Hosts::open(folder.path(), "here".parse().unwrap(), plain, Relays::new(&credentials, None).0);
-        let ip = |last| IpAddr::from([192, 168, 1, last]);
-        let host = |name: &str, site: &str, servo_ip| KnownHost {
-            name: name.parse().unwrap(),
-            site: site.parse().unwrap(),
-            servo_ip,
-            agent: None,
-        };
-        let is_plain = |hosts: &Hosts, site: &str, last| hosts.may_be_plain(&(site.parse().unwrap(), ip(last)));
-        assert!(is_plain(&open(false), "new", 1), "released controllers send no list");
-        let hosts = vec![
-            host("a", "here", Some(ip(1))),
-            host("b", "new", Some(ip(1))),
-            host("c", "mixed", Some(ip(1))),
-            host("d", "mixed", None),
-        ];
-        open(false).learn(KnownHosts { hosts }).await;
-        for (site, last, expected, why) in [
-            ("here", 1, true, "the own site"),
-            ("new", 1, false, "the same address in another site"),
-            ("new", 2, false, "a host that has moved"),
-            ("mixed", 1, false, "an upgraded agent"),
-            ("mixed", 2, true, "a released agent"),
-        ] {
-            assert_eq!(is_plain(&open(false), site, last), expected, "{why}");
-            assert!(is_plain(&open(true), site, last), "{why}");
-        }
+        let at = |site: &str| (site.parse().unwrap(), IpAddr::from([192, 168, 1, 1]));
+        assert!(open(false).may_be_plain(&at("here")) && open(true).may_be_plain(&at("there")));
+        assert!(!open(false).may_be_plain(&at("there")), "also before any list has come");
+        let (site, ip) = at("there");
+        let host = KnownHost { name: "b".parse().unwrap(), site, servo_ip: Some(ip), agent: None };
+        open(false).learn(KnownHosts { hosts: vec![host.clone()] }).await;
+        assert_eq!(open(false).known.load().by_location[&at("there")], [host]);
     }
 }

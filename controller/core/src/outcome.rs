@@ -27,7 +27,7 @@ pub enum Reply {
         /// Ops that no longer fit the state.
         dropped: u32,
     },
-    /// An operation was started. From feature level 6 on.
+    /// An operation was started.
     Operation(OperationId),
 }
 

@@ -117,7 +117,7 @@ pub enum AgentDirective {
     TunnelWanted { stream: u64, request: TunnelRequest },
     /// Where internal names lead; sent at every change, and only to privileged agents.
     Internal(InternalTable),
-    /// The runtimes whose images a host should have ready, the most used first; sent at every change, from level 5 on.
+    /// The runtimes whose images a host should have ready, the most used first; sent at every change.
     Runtimes(Vec<Runtime>),
 }
 

@@ -114,7 +114,7 @@ pub enum BalancerDirective {
     TailUnwanted { stream: u64 },
     /// Part of a route table that is too large for one message.
     Piece(RoutePiece),
-    /// All hosts; sent before the routes and at every change, in sessions of level 5 or later.
+    /// All hosts; sent before the routes and at every change.
     Hosts(KnownHosts),
 }
 

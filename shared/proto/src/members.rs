@@ -36,7 +36,7 @@ pub enum MembershipRequest {
         /// The caller itself.
         id: ControllerId,
     },
-    /// Makes one of two voters a learner. From feature level 6 on.
+    /// Makes one of two voters a learner.
     Demote { name: ControllerName },
 }
 

@@ -113,7 +113,7 @@ pub struct KnownHosts {
 pub struct KnownHost {
     pub name: HostName,
     pub site: SiteName,
-    /// `None` if its agent is of a released version, and accepts no tunnels.
+    /// `None` until its agent has registered with it.
     pub servo_ip: Option<IpAddr>,
     /// Where its agent listens, if it does.
     pub agent: Option<SocketAddr>,

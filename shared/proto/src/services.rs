@@ -30,7 +30,6 @@ crate::grpc::services! {
     /// Methods of agents for other agents.
     service Neighbours for Agent (NeighboursClient, NeighboursServer) {
         "GetBlob" => get_blob(one BlobRequest) -> stream BlobPart as GetBlobStream;
-        "Tunnel" => tunnel(stream TunnelPart) -> stream TunnelPart as TunnelStream;
     }
 
     /// Methods of controllers for balancers.

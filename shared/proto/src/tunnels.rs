@@ -83,9 +83,9 @@ pub enum Purpose {
         from: HostName,
         folders: Folders,
     },
-    /// The caller sends a file or nothing, and the agent answers with JSON. Needs an agent of feature level 6.
+    /// The caller sends a file or nothing, and the agent answers with JSON.
     Upgrade(pontoon_model::UpgradeStep),
-    /// Dumps a servo's database into a folder, tests that, and answers with a [`pontoon_model::Dump`] as JSON. Needs feature level 6.
+    /// Dumps a servo's database into a folder, tests that, and answers with a [`pontoon_model::Dump`] as JSON.
     Dump(DumpOrder),
     /// Answers with an [`crate::observed::Inspection`] as JSON. Needs feature level 8, but no root.
     Inspect(ServoId),
@@ -134,7 +134,7 @@ pub enum Transfer {
     Delete {
         folder: String,
     },
-    /// Works on a repository that the caller stores. This and the following ones need an agent of feature level 5.
+    /// Works on a repository that the caller stores.
     UseRepository {
         password: String,
         job: RepositoryJob,
@@ -170,7 +170,7 @@ pub enum Transfer {
         to_servo_user: bool,
         outside_links: bool,
     },
-    /// Flushes what a servo has written into these folders to the disk. Needs an agent of feature level 6.
+    /// Flushes what a servo has written into these folders to the disk.
     Sync {
         folders: Folders,
     },

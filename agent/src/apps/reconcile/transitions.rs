@@ -201,7 +201,6 @@ impl Reconciler {
                 let healthy = status == ServoStatus::Ready;
                 track.report.status = status;
                 track.report.address = address;
-                // Controllers of the first release send no host name, and do not know the status `unhealthy`.
                 if check.host.is_some() || check.command.is_some() {
                     let token = track.begin_probe();
                     self.tasks.keep_checking(servo, attempt, check, healthy, token);

@@ -6,11 +6,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use futures_util::stream::{FuturesUnordered, StreamExt};
 use pontoon_kit::{Role, rpc, tls};
 use pontoon_model::{AppName, CollectMap, HostName, InternalRoutes, InternalTarget, MachineRole};
 use pontoon_proto::network::{Callee, Path};
-use pontoon_proto::services::NeighboursClient;
 use pontoon_proto::{Tunnel, TunnelPart};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep, timeout};
@@ -77,39 +75,17 @@ impl Internal {
         let agent = agent.ok_or_else(|| io::Error::other("it does not listen for other agents"))?;
         let credentials = &self.controllers.credentials;
         let dialling = tls::dial_with(frames::PROTOCOL, agent, Role::Agent, host.as_str(), credentials);
-        if let Some(stream) = timeout(rpc::CONNECT_TIMEOUT, dialling).await?? {
-            return frames::call(stream, request).await;
-        }
-        let channel = rpc::channel(agent, Role::Agent, credentials).map_err(io::Error::other)?;
-        let mut client = NeighboursClient::new(channel);
-        Tunnel::call(request, |parts| client.tunnel(parts)).await.map_err(io::Error::other)
+        let stream = timeout(rpc::CONNECT_TIMEOUT, dialling).await??;
+        frames::call(stream.ok_or_else(|| io::Error::other("it takes no tunnels"))?, request).await
     }
 
     async fn relayed(&self, host: &HostName, request: TunnelPart) -> Option<Tunnel> {
         let end_to_end = async {
             let (stream, _) =
                 self.controllers.relays.relayed(&Callee::Agent(host.clone()), Some(frames::PROTOCOL)).await?;
-            frames::call(stream, request.clone()).await
+            frames::call(stream, request).await
         };
-        match timeout(PROBE_TIMEOUT, end_to_end).await {
-            Ok(Ok(tunnel)) => Some(tunnel),
-            _ => self.through_session(request).await,
-        }
-    }
-
-    /// For agents and controllers of released versions, which know no relays. Asks all controllers; the one that has the session
-    /// of the other host answers, and decrypts what passes.
-    async fn through_session(&self, request: TunnelPart) -> Option<Tunnel> {
-        let mut calls = FuturesUnordered::new();
-        for address in self.controllers.list.addresses() {
-            let (mut client, request) = (self.controllers.dedicated_client(address).ok()?, request.clone());
-            calls.push(async move { Tunnel::call(request, |parts| client.tunnel(parts)).await });
-        }
-        loop {
-            if let Ok(tunnel) = calls.next().await? {
-                return Some(tunnel);
-            }
-        }
+        timeout(PROBE_TIMEOUT, end_to_end).await.ok()?.ok()
     }
 
     fn set_reachable(&self, host: &HostName, is_reachable: bool) {

@@ -30,7 +30,7 @@ impl Internal {
         let _held = self.retirement.hold();
         let serving = async {
             let endpoint = self.endpoint(|endpoint| endpoint.servo == servo).await?;
-            // A released agent does not say what it connects for.
+            // The caller's table may not know yet that the servo is a member.
             let wanted = member.unwrap_or(MemberUse::Write);
             let pass = || {
                 let table = self.table.borrow();

@@ -2,15 +2,16 @@
 
 use std::net::SocketAddr;
 
-use futures_util::stream::BoxStream;
-use pontoon_kit::{Authority, Credentials, Role, rpc, tls};
+use futures_util::StreamExt;
+use pontoon_kit::{Authority, Credentials, Role, tls};
 use pontoon_model::{InternalRoutes, InternalTarget, MemberUse, ServoId};
-use pontoon_proto::services::{Agents, AgentsServer, NeighboursServer};
+use pontoon_proto::network::Callee;
 use pontoon_proto::*;
+use pontoon_relay::{RelayServer, Relays};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc::{Receiver, channel};
 use tokio::time::sleep;
-use tonic::{Request, Response, Status, Streaming};
 
 use super::dial::Destination;
 use super::gates::Gate;
@@ -27,49 +28,6 @@ const OPEN: Option<Gate> = Some(Gate { epoch: 1, writes: true });
 /// Less than the timeout of a connect, and than the time that a connection to a single server lingers.
 const AT_ONCE: Duration = Duration::from_millis(1500);
 const SOON: Duration = Duration::from_secs(10);
-
-type Out<T> = Result<Response<BoxStream<'static, Result<T, Status>>>, Status>;
-
-struct Relay(Tunnels);
-
-impl Agents for Relay {
-    type SessionStream = BoxStream<'static, Result<AgentDirective, Status>>;
-    type GetBlobStream = BoxStream<'static, Result<BlobPart, Status>>;
-    type TerminalStream = BoxStream<'static, Result<TerminalPart, Status>>;
-    type TunnelStream = TunnelAnswer;
-
-    async fn tunnel(&self, request: Request<Streaming<TunnelPart>>) -> Out<TunnelPart> {
-        let (TunnelPart::Request(request), tunnel, answer) = Tunnel::serve(request.into_inner()).await? else {
-            return Err(Status::invalid_argument("no request"));
-        };
-        pontoon_kit::spawn(self.0.clone().serve(request.purpose, tunnel));
-        Ok(answer)
-    }
-
-    async fn session(&self, _: Request<Streaming<AgentMessage>>) -> Out<AgentDirective> {
-        Err(Status::unimplemented("only tunnels"))
-    }
-
-    async fn get_blob(&self, _: Request<BlobRequest>) -> Out<BlobPart> {
-        Err(Status::unimplemented("only tunnels"))
-    }
-
-    async fn put_blob(&self, _: Request<Streaming<BlobPart>>) -> Result<Response<BlobStored>, Status> {
-        Err(Status::unimplemented("only tunnels"))
-    }
-
-    async fn push_log(&self, _: Request<Streaming<LogChunk>>) -> Result<Response<LogPushed>, Status> {
-        Err(Status::unimplemented("only tunnels"))
-    }
-
-    async fn terminal(&self, _: Request<Streaming<TerminalPart>>) -> Out<TerminalPart> {
-        Err(Status::unimplemented("only tunnels"))
-    }
-
-    async fn deleted_apps(&self, _: Request<AppList>) -> Result<Response<AppList>, Status> {
-        Err(Status::unimplemented("only tunnels"))
-    }
-}
 
 /// A port at which connections hang until the test serves them, as with a dead host.
 async fn port() -> (TcpListener, SocketAddr) {
@@ -96,6 +54,8 @@ struct Scene {
     authority: Authority,
     agent: Option<TcpListener>,
     controller: Option<TcpListener>,
+    /// The connections that `b` makes when a relay asks for them.
+    callbacks: Option<Receiver<TcpStream>>,
     folder: tempfile::TempDir,
 }
 
@@ -119,7 +79,7 @@ impl Scene {
             own_network: None,
         }]);
         let runtime: Arc<dyn Runtime> = Arc::new(runtime);
-        let [a, b] = ["a", "b"].map(|name| {
+        let [(a, _), (b, callbacks)] = ["a", "b"].map(|name| {
             let text = format!(
                 "name = {name:?}\nsite = \"east\"\ndata_dir = {:?}\ntls_dir = \"tls\"\ncontrollers = [\"{controller_at}\"]\n\
                  listen_ip = \"127.0.0.1\"",
@@ -127,8 +87,9 @@ impl Scene {
             );
             let config: Config = toml::from_str(&text).unwrap();
             let credentials = Credentials::new(authority.issue(Role::Agent, name).unwrap()).unwrap();
-            let controllers = Arc::new(Controllers::new(&config, pontoon_relay::Relays::new(&credentials, None).0, None).unwrap());
-            Arc::new(Internal::new(&config, Arc::clone(&runtime), controllers, InFlight::default()))
+            let (relays, callbacks) = Relays::new(&credentials, None);
+            let controllers = Arc::new(Controllers::new(&config, relays, None).unwrap());
+            (Arc::new(Internal::new(&config, Arc::clone(&runtime), controllers, InFlight::default())), callbacks)
         });
         let probing = Arc::clone(&a);
         pontoon_kit::spawn(async move { probing.probe_unreachable().await });
@@ -136,10 +97,18 @@ impl Scene {
         let target =
             InternalTarget { servo: SERVO, host: host.clone(), agent: Some(agent_at), rank: Some(0), port, member };
         let volumes = Volumes::new(host, folder.path().into(), runtime, CancellationToken::new());
-        let (agent, controller) = (Some(agent), Some(controller));
+        let (agent, controller, callbacks) = (Some(agent), Some(controller), Some(callbacks));
         let upgrader = crate::machines::upgrade::Upgrader { folder: folder.path().join("upgrade") };
-        let scene =
-            Self { a, b: Tunnels { internal: b, volumes, upgrader }, target, authority, agent, controller, folder };
+        let scene = Self {
+            a,
+            b: Tunnels { internal: b, volumes, upgrader },
+            target,
+            authority,
+            agent,
+            controller,
+            callbacks,
+            folder,
+        };
         scene.set_member(member);
         scene.b.internal.gates.set(SERVO, OPEN);
         scene
@@ -151,31 +120,37 @@ impl Scene {
         }
     }
 
-    fn server(&self) -> (neighbours::Server, Credentials) {
+    fn serve(&self, listener: Option<TcpListener>, callbacks: Receiver<TcpStream>) {
         let b = &self.b.internal;
         let blobs = Arc::new(Blobs::new(self.folder.path().join("blobs"), Arc::clone(&b.controllers)).unwrap());
         let server = neighbours::Server::new(b.host.clone(), blobs, Arc::clone(&b.controllers), Some(self.b.clone()));
-        (server, b.controllers.credentials.clone())
+        let board = watch::channel(Arc::default()).1;
+        pontoon_kit::spawn(server.run(listener, callbacks, board, CancellationToken::new()));
     }
 
     fn start_agent(&mut self) {
-        let (callbacks, board) = (tokio::sync::mpsc::channel(1).1, watch::channel(Arc::default()).1);
-        pontoon_kit::spawn(self.server().0.run(self.agent.take(), callbacks, board, CancellationToken::new()));
+        let listener = self.agent.take();
+        self.serve(listener, channel(1).1);
     }
 
-    /// It only speaks gRPC.
-    fn start_released_agent(&mut self) {
-        let (server, credentials) = self.server();
-        let incoming = tls::incoming(self.agent.take().unwrap(), credentials);
-        let server = rpc::server(pontoon_enrol::needs).add_service(NeighboursServer::new(server));
-        pontoon_kit::spawn(server.serve_with_incoming(incoming));
-    }
-
-    fn start_controller(&mut self) {
+    /// Returns once the controller relays from `a` to `b`.
+    async fn start_controller(&mut self) {
         let credentials = Credentials::new(self.authority.issue(Role::Controller, "1").unwrap()).unwrap();
-        let incoming = tls::incoming(self.controller.take().unwrap(), credentials);
-        let server = rpc::server(pontoon_enrol::needs).add_service(AgentsServer::new(Relay(self.b.clone())));
-        pontoon_kit::spawn(server.serve_with_incoming(incoming));
+        let (listener, callbacks) = (self.controller.take().unwrap(), self.callbacks.take().unwrap());
+        let (address, server) = (listener.local_addr().unwrap(), RelayServer::new(CancellationToken::new()));
+        pontoon_kit::spawn(server.incoming(listener, channel(1).1, credentials).for_each(async |_| ()));
+        self.serve(None, callbacks);
+        for host in [&self.a, &self.b.internal] {
+            host.controllers.relays.answer_as(Some(Callee::Agent(host.host.clone())));
+            pontoon_kit::spawn(host.controllers.relays.clone().run(move || vec![address]));
+        }
+        let b = Callee::Agent(self.target.host.clone());
+        let relaying = async {
+            while self.a.controllers.relays.relayed(&b, None).await.is_err() {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(SOON, relaying).await.unwrap();
     }
 
     async fn client(&self) -> Client {
@@ -205,7 +180,7 @@ impl Client {
 async fn replication_leaves_a_detour_and_a_client_keeps_its_connection() {
     for member in [MemberUse::Replicate, MemberUse::Write] {
         let mut scene = Scene::new(Some(member)).await;
-        scene.start_controller();
+        scene.start_controller().await;
         let mut client = scene.client().await;
         assert!(client.is_answered(SOON).await && !client.is_closed(AT_ONCE).await, "through the controller");
         scene.start_agent();
@@ -221,13 +196,6 @@ async fn after_a_failure_the_direct_way_works_at_once_while_the_controllers_hang
     scene.start_agent();
     let mut client = scene.client().await;
     assert!(client.is_answered(AT_ONCE).await && !client.is_closed(AT_ONCE).await);
-}
-
-#[tokio::test]
-async fn a_released_agent_is_reached_directly() {
-    let mut scene = Scene::new(None).await;
-    scene.start_released_agent();
-    assert!(scene.client().await.is_answered(SOON).await);
 }
 
 #[tokio::test]

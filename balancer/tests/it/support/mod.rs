@@ -87,7 +87,8 @@ pub fn config(folder: &Path, controllers: Vec<SocketAddr>) -> Config {
         tls_dir: folder.join("tls"),
         controllers: controllers.into_iter().map(Into::into).collect(),
         advertise: None,
-        plain_between_sites: false,
+        // The servos of these tests have no agent that would take a tunnel.
+        plain_between_sites: true,
         listen: "127.0.0.1:0".parse().unwrap(),
         listen_advertised: None,
         listen_tls: Some("127.0.0.1:0".parse().unwrap()),

@@ -23,7 +23,6 @@ pub async fn run(session: &Session, app: &AppArg) -> anyhow::Result<()> {
 
 fn list(releases: &[Release]) -> String {
     let row = |release: &Release| {
-        // Older controllers only say which one is live.
         let state = if release.live { "live" } else { release.state.as_ref().map_or("", ReleaseState::as_str) };
         let commit =
             release.commit.as_ref().map(|commit| format!("{} {} ({})", commit.short(), commit.subject, commit.author));
@@ -52,7 +51,7 @@ fn list(releases: &[Release]) -> String {
     table(columns, releases.iter().map(row))
 }
 
-/// What an app was built with. Controllers of the first release only say the language.
+/// What an app was built with. The oldest releases only record the language.
 pub(super) fn runtime(name: &str, language: Language) -> String {
     if name.is_empty() { language.to_string() } else { name.to_owned() }
 }

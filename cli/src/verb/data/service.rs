@@ -229,10 +229,6 @@ async fn url(session: &Session, name: &AppName, read: bool, read_only: bool) -> 
 
 async fn attach(session: &Session, link: Link, app: &AppName, how: AttachArgs, wait: &WaitArg) -> anyhow::Result<()> {
     let name = link.app.clone();
-    if link.read_only {
-        // A released controller would ignore that field, and give the app the owner's account.
-        urls(session, &name, true).await?;
-    }
     let (host, usual, what) = match link.read {
         // The read URL gets a link of its own, because a link has one variable.
         true => (format!("{name}-read"), "DATABASE_READ_URL".to_owned(), format!("the standbys of {name}")),

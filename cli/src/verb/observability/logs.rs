@@ -70,10 +70,9 @@ impl Search {
     }
 }
 
-/// Released controllers ignore `text`, `servo` and `until`, so the filter is applied here too. With `--since`, lines
-/// without a time are left out: they may be those of a deployment that failed long ago.
+/// With `--since`, lines without a time are left out: they may be those of a deployment that failed long ago.
 fn is_wanted(filter: &LogFilter, line: &LogLine) -> bool {
-    filter.matches(line) && (line.at.is_some() || filter.since.is_none())
+    line.at.is_some() || filter.since.is_none()
 }
 
 pub async fn run(session: &Session, args: LogsArgs) -> anyhow::Result<()> {
@@ -173,7 +172,7 @@ mod tests {
     fn lines_are_found_by_time_text_and_servo() {
         let line =
             LogLine { at: Some(100_000), source: "web.s12".into(), stderr: false, text: "Listening on 80".into() };
-        let found = |search: Search| is_wanted(&search.filter(160_000), &line);
+        let found = |search: Search| search.filter(160_000).matches(&line);
         let [minute, half] = [60, 30].map(Duration::from_secs);
         assert!(found(Search::default()));
         assert!(found(Search { since: Some(minute), until: Some(half), ..Search::default() }));

@@ -77,7 +77,7 @@ pub enum TaskStep {
     Fail(String),
     /// Adds the repository that the next snapshots go to.
     Create(Box<Repository>),
-    /// The host that a failover leaves has returned, and the replica now has all its writes. From feature level 6 on.
+    /// The host that a failover leaves has returned, and the replica now has all its writes.
     CaughtUp,
     /// Ends the rehearsal of an upgrade.
     Rehearsed(pontoon_model::operations::Rehearsal),

@@ -35,7 +35,7 @@ pub enum Choice {
     /// Refused if several can be meant.
     Only,
     Before(DeploymentId),
-    /// Released clients confirm a point by its time.
+    /// By its time.
     At(Timestamp),
 }
 

@@ -384,7 +384,7 @@ fn uses_links(state: &State, want: &Want<'_>) -> bool {
         || state.links_to(want.app).next().is_some()
 }
 
-/// Rented machines come and go, agents of the first release know no volumes, and plain processes cannot have any.
+/// Rented machines come and go, and plain processes cannot have volumes.
 pub(crate) fn has_place_for_volumes(state: &State, host: &Host, app: &AppName) -> bool {
     if let Some(row) = state.volumes_of(app) {
         return row.host == host.name;

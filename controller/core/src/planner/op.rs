@@ -141,7 +141,7 @@ pub enum ReplicationChange {
         fork: WalPosition,
         timeline: u32,
     },
-    /// Lets the primary commit alone. Only from level 6 on, as are services with two members.
+    /// Lets the primary commit alone.
     Suspend,
     /// Has it wait for a standby again.
     Resume,

@@ -43,7 +43,7 @@ pub enum ServiceAction {
     Deploy(Box<(BuildSource, ServiceChange)>),
     /// The app is one of Pontoon's own services, and the deploy waits until it is live.
     Managed,
-    /// Like `Deploy`, but with the image of the live release. From feature level 6 on.
+    /// Like `Deploy`, but with the image of the live release.
     Reconfigure(Box<(BuildSource, ServiceChange)>),
 }
 

@@ -24,7 +24,6 @@ const POLL: Duration = Duration::from_millis(250);
 pub(super) struct Newcomer<'a> {
     pub(super) host: &'a HostName,
     pub(super) incarnation: Incarnation,
-    /// Older agents have none.
     pub(super) instance: Option<Digest>,
     pub(super) address: Option<IpAddr>,
     /// It was refused before.

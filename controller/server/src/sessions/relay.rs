@@ -44,7 +44,7 @@ struct Table {
     balancers: BTreeMap<BalancerName, BalancerAck>,
     /// The newest acknowledgement of each connected balancer, for the REST API.
     last_acks: BTreeMap<BalancerName, BalancerAck>,
-    /// Removed servos that still have requests in flight, by connected balancer. Older balancers do not report them.
+    /// Removed servos that still have requests in flight, by connected balancer.
     busy: BusyServos,
     /// The edge table version that each connected balancer has applied; the leader asks for it.
     edge: BTreeMap<BalancerName, RouteVersion>,

@@ -63,7 +63,7 @@ impl Tunnels {
             .await
     }
 
-    /// Serves the callback of an agent, or a request for a tunnel to an agent that is connected here.
+    /// Serves the callback of an agent, or another controller's request for a tunnel to an agent connected here.
     pub async fn answer(
         &self,
         caller: &Peer,
@@ -75,16 +75,13 @@ impl Tunnels {
             TunnelPart::Callback { stream } if caller.role == Role::Agent => {
                 self.callbacks.deliver(&caller.id, stream, tunnel)?
             }
-            TunnelPart::Request(request) => {
-                if caller.role != Role::Controller {
-                    request.check_agent(&caller.id)?;
-                }
+            TunnelPart::Request(request) if caller.role == Role::Controller => {
                 let to_agent = self.open_here(request).await;
                 let to_agent =
                     to_agent.ok_or_else(|| Status::not_found("the agent is not connected to this controller"))?;
                 pontoon_kit::spawn(shutdown.run_until_cancelled_owned(tunnel.join(to_agent)));
             }
-            _ => return Err(Status::invalid_argument("a tunnel begins with a request or a callback")),
+            _ => return Err(Status::invalid_argument("a tunnel begins with a controller's request or a callback")),
         }
         Ok(answer)
     }

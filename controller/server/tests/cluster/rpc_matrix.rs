@@ -5,15 +5,15 @@ use std::time::{Duration, SystemTime};
 
 use pontoon_api::call;
 use pontoon_kit::{Authority, Credentials, Identity, Role, rpc};
-use pontoon_model::{ControllerId, HostName, MachineRole, ServoId};
+use pontoon_model::{ControllerId, MachineRole};
 use pontoon_proto::backups::ProbeRequest;
 use pontoon_proto::network::NetworkRequest;
 use pontoon_proto::services::{AgentsClient, BalancersClient, EnrolmentClient, PeersClient, RaftClient};
 use pontoon_proto::{
     AdminTokenRequest, AgentMessage, BalancerMessage, ConnectedRequest, DescribeRequest, EdgeProgressRequest,
-    HistoryRequest, InspectRequest, METHODS, MayCall, MeasureRequest, MembershipReply, MembershipRequest, Purpose,
-    RaftMessage, ReadIndexRequest, RejoinRequest, RelayBatch, RenewReply, RenewRequest, RequestStatsRequest,
-    ScalingRequest, SealingKeysRequest, TunnelPart, TunnelRequest, UsageRequest,
+    HistoryRequest, InspectRequest, METHODS, MayCall, MeasureRequest, MembershipReply, MembershipRequest, RaftMessage,
+    ReadIndexRequest, RejoinRequest, RelayBatch, RenewReply, RenewRequest, RequestStatsRequest, ScalingRequest,
+    SealingKeysRequest, UsageRequest,
 };
 use tonic::body::Body;
 use tonic::transport::Channel;
@@ -27,7 +27,7 @@ use crate::nodes::{from_json, parsed};
 /// Written by hand: the methods of each service and the role that may call them.
 const MATRIX: &[(&str, &[&str], MayCall)] = &[
     ("Agents", &["Session", "GetBlob", "PutBlob", "PushLog", "DeletedApps", "Terminal", "Tunnel"], MayCall::Agent),
-    ("Neighbours", &["GetBlob", "Tunnel"], MayCall::Agent),
+    ("Neighbours", &["GetBlob"], MayCall::Agent),
     ("Balancers", &["Session"], MayCall::Balancer),
     ("Enrolment", &["Join", "Renew", "Revoked"], MayCall::Anybody),
     (
@@ -224,12 +224,6 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
             let hello = tokio_stream::iter([AgentMessage::Hello(fake_agent::hello("one"))]);
             first_of(AgentsClient::new(channel(Role::Agent)).session(crate::opening(hello)).await).await
         }
-        "/pontoon.Agents/Tunnel" => {
-            let host: HostName = "one".parse().unwrap();
-            let purpose = Purpose::Connect { from: host.clone(), servo: ServoId(1), port: 80, member: None };
-            let request = tokio_stream::iter([TunnelPart::Request(TunnelRequest { host, purpose })]);
-            first_of(AgentsClient::new(channel(Role::Agent)).tunnel(request).await).await
-        }
         "/pontoon.Balancers/Session" => {
             let hello = tokio_stream::iter([BalancerMessage::Hello(fake_balancer::hello("one", 0))]);
             first_of(BalancersClient::new(channel(Role::Balancer)).session(crate::opening(hello)).await).await
@@ -314,7 +308,7 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
         | "/pontoon.Agents/PushLog"
         | "/pontoon.Agents/DeletedApps"
         | "/pontoon.Agents/Terminal"
-        | "/pontoon.Neighbours/Tunnel"
+        | "/pontoon.Agents/Tunnel"
         | "/pontoon.Peers/Tunnel"
         | "/pontoon.Neighbours/GetBlob"
         | "/pontoon.Enrolment/Join"

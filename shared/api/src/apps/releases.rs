@@ -75,7 +75,6 @@ pub struct Release {
     /// Unix milliseconds.
     pub created_at: u64,
     pub live: bool,
-    /// Older controllers do not send it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<ReleaseState>,
     /// The deployment that is in progress or has failed; it has the last lines of output.

@@ -58,15 +58,14 @@ impl<A> Call<A> {
 }
 
 impl<T: Listed> Call<Vec<T>> {
-    /// Asks for a part of the list. Released controllers ignore this and send all of it.
+    /// Asks for a part of the list.
     pub fn page(self, query: &ListQuery) -> Self {
         Self::new(self.request.with_query(query))
     }
 }
 
 impl Call<Lines<LogLine>> {
-    /// Asks for only some lines. Released controllers ignore most of the filter, so a client that may meet one also
-    /// applies [`LogFilter::matches`] to what it gets.
+    /// Asks for only some lines.
     pub fn filter(self, filter: &LogFilter) -> Self {
         Self::new(self.request.with_query(filter))
     }

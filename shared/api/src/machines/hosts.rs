@@ -21,7 +21,6 @@ pub struct Host {
     pub cpu: CpuMillis,
     pub servos: u32,
     /// Whether the memory limits of all its servos are enforced.
-    #[serde(default = "yes")]
     pub limits_enforced: bool,
     /// Why its servo ports are open to everybody; absent if only balancers can connect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -56,9 +55,4 @@ pub struct MaintenanceWindow {
     pub is_open: bool,
     /// When it begins next, in milliseconds since 1970.
     pub next: Option<u64>,
-}
-
-/// Default for responses of older controllers.
-fn yes() -> bool {
-    true
 }

@@ -19,7 +19,7 @@ pub enum Scope {
     Read,
     /// Full access to one app, including its environment, but not to create or destroy apps.
     Deploy(AppName),
-    /// [`TokenAccess::DeployOnly`] for one app. Needs feature level 6, like the next.
+    /// [`TokenAccess::DeployOnly`] for one app.
     DeployOnly(AppName),
     /// For all apps of a project, also later ones.
     Project(ProjectName, TokenAccess),

@@ -119,7 +119,7 @@ pub enum ReleaseReason {
         /// The release that was copied.
         to: ReleaseNumber,
     },
-    /// Its volumes got or lost their replica. Only from level 6 on.
+    /// Its volumes got or lost their replica.
     Replica,
 }
 

@@ -100,12 +100,12 @@ pub enum ServoStatus {
     Exited(Box<Exit>),
     /// It ended for good, and its agent has removed it. Its row will be deleted.
     Gone,
-    /// It runs and takes requests, but its health check has failed for a minute. Reported from feature level 4 on.
+    /// It runs and takes requests, but its health check has failed for a minute.
     Unhealthy {
         /// The status of the last answer; `None` if there was no answer.
         http_status: Option<u16>,
     },
-    /// Its files are there, and it starts once the servo that it replaces has ended. Reported from feature level 4 on.
+    /// Its files are there, and it starts once the servo that it replaces has ended.
     Prepared,
 }
 

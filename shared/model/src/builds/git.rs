@@ -167,7 +167,7 @@ pub enum Outcome {
     Unchanged,
     Failed(String),
     Closed,
-    /// Its message asks for that. From feature level 6 on, as are the next ones.
+    /// Its message asks for that.
     Skipped,
     /// Its checks have not all passed. One that has failed may be run again.
     AwaitsCi,

@@ -174,7 +174,7 @@ pub enum RuntimeKind {
     Docker,
     /// Child processes: no isolation, no builds.
     Process,
-    /// Docker containers without memory limits, because the kernel does not support them. Written from feature level 4 on.
+    /// Docker containers without memory limits, because the kernel does not support them.
     UnlimitedDocker,
 }
 

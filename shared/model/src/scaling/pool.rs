@@ -246,7 +246,7 @@ pub enum PoolChange {
     },
     /// Nothing but an event, such as what a dry run would do.
     Told,
-    /// The provider has no such machine at the moment. From feature level 5 on.
+    /// The provider has no such machine at the moment.
     SoldOut {
         error: String,
     },

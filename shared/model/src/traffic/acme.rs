@@ -97,7 +97,7 @@ pub enum ChallengeKind {
     Http01,
     /// A certificate on port 443 (RFC 8737).
     TlsAlpn01,
-    /// A TXT record in the [`crate::Zone`] (RFC 8555, 8.4). Only for balancers of level 6.
+    /// A TXT record in the [`crate::Zone`] (RFC 8555, 8.4).
     Dns01,
 }
 

@@ -1,4 +1,4 @@
-//! Tar archives of volumes: those that users import and export, and those of feature level 4.
+//! Tar archives of volumes: those that users import and export, and those that hosts send each other.
 //!
 //! The latter are one or two tar.zst streams, one after the other. The first has all files, each volume in a folder of its name. The second
 //! has what changed while the first was written, and ends with the file `.removed`: the paths that are gone, separated by NUL.

@@ -14,7 +14,7 @@ use super::{ENCODED, EXTENDED, REMOVED};
 use crate::data::volumes::Roots;
 use crate::data::volumes::tree::{Tree, is_zero};
 
-/// Unpacks an archive of feature level 4 into empty folders. Reads `from` to its end, where a decompressor verifies its checksum.
+/// Unpacks what a `Packer` wrote into empty folders. Reads `from` to its end, where a decompressor verifies its checksum.
 pub(in crate::data::volumes) fn unpack(from: impl Read, roots: Roots) -> io::Result<()> {
     let (mut tree, mut archive) = (Tree::new(roots), Archive::new(from));
     archive.set_ignore_zeros(true);

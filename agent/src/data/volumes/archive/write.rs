@@ -69,7 +69,7 @@ impl<W: Write> Archive<W> {
     }
 }
 
-/// Writes the archives of feature level 4, which a cluster needs while it is being upgraded.
+/// Writes the archives in which files go from one host to another.
 #[derive(Default)]
 pub(in crate::data::volumes) struct Packer {
     written: HashMap<Raw, Option<Stamp>>,

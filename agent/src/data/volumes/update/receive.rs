@@ -168,7 +168,7 @@ impl Receiver {
         folder.join(SOURCE).exists().then_some(()).ok_or_else(gone)?;
         // An empty file needs no room on the disk.
         File::create(folder.join(SEALED))?;
-        // A leader of version 0.3 sends no number, and must shut out an earlier attempt too.
+        // A seal without a number shuts out every earlier attempt.
         File::create(folder.join(format!("{SEAL}{}", number.unwrap_or(u64::MAX))))?;
         file::sync_folder(&folder)?;
         fenced()?;

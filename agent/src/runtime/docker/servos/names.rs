@@ -1,4 +1,4 @@
-//! The names of servos' containers: `pontoon-CLUSTER-SERVO`, followed by `-APP.PROCESS` from feature level 5 on.
+//! The names of servos' containers: `pontoon-CLUSTER-SERVO`, followed by `-APP.PROCESS`.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

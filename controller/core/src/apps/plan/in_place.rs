@@ -67,7 +67,6 @@ fn is_under_way(draft: &mut Draft<'_>, old: ServoId, new: ServoId) -> bool {
         return false;
     }
     let has_started = has_started(&draft.state, &new);
-    // Agents of the first release do not wait, and start the new one at once.
     let can_start = new.status == ServoStatus::Prepared || has_started;
     if let Some(old) = draft.state.servo(old).filter(|old| can_start && old.desired.is_run()).cloned() {
         draft.decide(Op::DrainServo { servo: old.id, version: old.version });

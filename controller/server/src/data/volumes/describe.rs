@@ -58,7 +58,7 @@ pub(crate) fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData 
     // Their number would offer a restore that is refused.
     let out_of_reach = leftovers.iter_mut().filter(|one| restorable::obstacle(state, &one.location.place).is_some());
     out_of_reach.for_each(|one| one.saved_as = None);
-    // Released clients could not read the whole answer.
+    // Clients of 1.1 could not read the whole answer.
     let is_known = |action: &VolumeAction| !matches!(action, VolumeAction::Upgrade { .. } | VolumeAction::Adopt(_));
     ended.retain(|task| is_known(&task.action));
     let task = task.filter(|task| is_known(&task.action));

@@ -77,7 +77,6 @@ fn blocks_drain(state: &State, VolumesRow { app, host, volumes }: &VolumesRow) -
         && state.is_left(host)
         && state.volume_task(app).is_none())
     .then_some(())?;
-    // `pontoon host drain` of feature level 4 looks for "its volumes cannot leave".
     let problem = |why: &str| {
         Problem::of_app(Warning, Kind::VolumeBlocksDrain, app, format!("its volumes cannot leave {host}: {why}"))
     };
