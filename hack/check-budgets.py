@@ -9,10 +9,9 @@ import json
 import platform
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterable
 from pathlib import Path
-
-import tomllib
 
 ROOT = Path(__file__).parent.parent
 MB = 1_000_000

@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # Pinned, since new versions bring new rules.
-ruff=$(hack/venv.sh ruff ruff==0.16.9)/bin/ruff
+ruff=$(hack/venv.sh ruff ruff==0.17.8)/bin/ruff
 mypy=$(hack/venv.sh mypy mypy==2.5.0)/bin/mypy
 
 readonly shell_shebang='^#!.*[/ ](ba|da)?sh( |$)' python_shebang='^#!.*[/ ]python[0-9.]*( |$)'

@@ -4,6 +4,6 @@
 # clients that DigitalOcean and Hetzner publish.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-packages=('moto[s3,server]==5.2.7' schemathesis==4.32.5 openapi-python-client==0.29.1 pydo==0.44.0 hcloud==2.27.0)
+packages=('moto[s3,server]==5.2.7' schemathesis==4.32.5 openapi-python-client==0.29.1 pydo==0.49.0 hcloud==2.28.0)
 venv=$(hack/venv.sh python-tools "${packages[@]}")
 echo "$venv/bin"

@@ -122,7 +122,7 @@ set_up_tests() {
     is_there gitea || install_from_conda_forge gitea || say "there is no Gitea: the tests of connected repositories are skipped"
     is_there minio || install_from_conda_forge minio minio-server || say "there is no MinIO: the fault test is skipped"
     is_there rclone || install_from_conda_forge rclone || say "there is no rclone: the test of a rescue fails"
-    hack/mcp-client.sh >/dev/null || say "there is no Node.js 20: the test of the MCP server is skipped"
+    hack/mcp-client.sh >/dev/null || say "there is no Node.js 26: the test of the MCP server is skipped"
     hack/postfix.sh || say "there is no Postfix: the test of e-mail alerts is skipped"
     hack/sshd.sh || say "there is no sshd: the test of a long restore over SFTP fails"
     hack/rsyslog.sh || say "there is no rsyslog: the test of log drains is skipped"

@@ -49,7 +49,7 @@ jobs:
     needs: [verify, macos]
     runs-on: ubuntu-latest
     # Its C library decides on which systems the packages run.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     environment: release
     permissions:
       contents: write

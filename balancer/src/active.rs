@@ -123,7 +123,7 @@ impl Running {
 /// Tells systemd that another process is now the service's main process.
 fn notify_systemd(process: Option<u32>) {
     let Some(process) = process else { return };
-    if let Err(error) = sd_notify::notify(false, &[sd_notify::NotifyState::MainPid(process)]) {
+    if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::MainPid(process)]) {
         tracing::warn!(%error, "cannot notify systemd that process {process} is the balancer now");
     }
 }

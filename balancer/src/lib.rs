@@ -59,7 +59,7 @@ pub fn run(
 
 async fn serve(config: Config, respawn: Option<Respawn>, shutdown: CancellationToken) -> Result<(), BalancerError> {
     let balancer = Balancer::start_as(config, respawn).await?;
-    if let Err(error) = sd_notify::notify(false, &[sd_notify::NotifyState::Ready]) {
+    if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
         tracing::warn!(%error, "cannot notify systemd that the balancer is ready");
     }
     tokio::select! {

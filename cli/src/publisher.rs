@@ -99,7 +99,7 @@ struct Server {
 
 impl Server {
     fn new(url: &str) -> anyhow::Result<Self> {
-        let http = reqwest::Client::builder().use_preconfigured_tls(tls::of_system()?);
+        let http = pontoon_kit::tls::http_client().tls_backend_preconfigured(tls::of_system()?);
         let http = http.connect_timeout(SILENCE).read_timeout(SILENCE).timeout(TIMEOUT).build()?;
         Ok(Self { url: url.trim_end_matches('/').to_owned(), http })
     }

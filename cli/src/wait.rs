@@ -91,7 +91,7 @@ pub(crate) async fn deployment(
 }
 
 /// The deployment goes on until its timeout, since the app may yet open the right port, or recover.
-async fn name_obstacle(client: &Client, app: &AppName, progress: &Progress) -> std::convert::Infallible {
+async fn name_obstacle(client: &Client, app: &AppName, progress: &Progress) -> ! {
     let mut at_first = None;
     loop {
         tokio::time::sleep(OBSTACLE_POLL).await;
@@ -105,7 +105,7 @@ async fn name_obstacle(client: &Client, app: &AppName, progress: &Progress) -> s
         if let Some(text) = obstacle {
             text.lines().for_each(|line| progress.line(line));
             progress.line("in case the app is still starting, the deploy may wait until its health check times out");
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
     }
 }

@@ -7,12 +7,11 @@ import shutil
 import signal
 import subprocess
 import tempfile
+import tomllib
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-
-import tomllib
 
 from testbed.differential import commands
 from testbed.differential.commands import Failure, run, server, until

@@ -2,10 +2,10 @@
 
 import os
 import shutil
+import tomllib
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import tomllib
 from tools import HERE
 
 # Who owns the files of a project. Never root, which would hide that a copy has lost its owner.

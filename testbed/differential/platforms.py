@@ -2,13 +2,13 @@
 
 import os
 import shutil
+import tomllib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
 
-import tomllib
 from commands import (
     Failure,
     free_ports,

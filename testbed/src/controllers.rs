@@ -224,7 +224,7 @@ impl Controllers {
     pub fn ask(&self, one: usize, call: impl Into<Request>) -> Result<(u16, Value)> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
-            let client = reqwest::Client::builder().timeout(REQUEST_TIMEOUT).no_proxy().build()?;
+            let client = pontoon_kit::tls::http_client().timeout(REQUEST_TIMEOUT).no_proxy().build()?;
             let answer = api::request(&client, &self.rest[one], call).bearer_auth(&self.token).send().await?;
             let status = answer.status().as_u16();
             let text = answer.text().await?;

@@ -26,7 +26,8 @@ pub fn get(address: SocketAddr, host: &str, path: &str) -> Result<(u16, String)>
 
 /// The status of `/`, without following a redirect.
 pub fn status(address: SocketAddr, host: &str) -> Result<u16> {
-    let client = reqwest::Client::builder().timeout(TIMEOUT).no_proxy().redirect(reqwest::redirect::Policy::none());
+    let client =
+        pontoon_kit::tls::http_client().timeout(TIMEOUT).no_proxy().redirect(reqwest::redirect::Policy::none());
     let client = client.build()?;
     Ok(send(|_| client.get(format!("http://{address}/")).header("Host", host))?.0)
 }
@@ -50,10 +51,10 @@ pub fn post_form_to_controller(port: u16, root: &str, path: &str, form: &str) ->
 
 pub(crate) fn trusting(root: &str, name: &str, address: SocketAddr) -> reqwest::Result<reqwest::ClientBuilder> {
     let root = reqwest::Certificate::from_pem(root.as_bytes())?;
-    Ok(reqwest::Client::builder().timeout(TIMEOUT).no_proxy().add_root_certificate(root).resolve(name, address))
+    Ok(pontoon_kit::tls::http_client().timeout(TIMEOUT).no_proxy().tls_certs_only([root]).resolve(name, address))
 }
 
 /// A client that ignores proxy settings in the environment.
 pub(crate) fn client() -> reqwest::Result<reqwest::Client> {
-    reqwest::Client::builder().timeout(TIMEOUT).no_proxy().build()
+    pontoon_kit::tls::http_client().timeout(TIMEOUT).no_proxy().build()
 }

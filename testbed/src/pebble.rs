@@ -204,7 +204,7 @@ impl Pebble {
 
     fn get(&self, place: &str) -> Result<String> {
         let ca = reqwest::Certificate::from_pem(&fs::read(&self.ca_file)?)?;
-        let client = reqwest::Client::builder().no_proxy().add_root_certificate(ca).timeout(PATIENCE).build()?;
+        let client = pontoon_kit::tls::http_client().no_proxy().tls_certs_only([ca]).timeout(PATIENCE).build()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
             let answer = client.get(format!("https://{place}")).send().await?.error_for_status()?;

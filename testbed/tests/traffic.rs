@@ -12,7 +12,7 @@ const DOMAIN: &str = "hello.example.test";
 /// Status and location of a plain request.
 fn redirect(address: SocketAddr) -> Result<(u16, String)> {
     let none = reqwest::redirect::Policy::none();
-    let client = reqwest::Client::builder().timeout(TIMEOUT).no_proxy().redirect(none).build()?;
+    let client = pontoon_kit::tls::http_client().timeout(TIMEOUT).no_proxy().redirect(none).build()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let answer = client.get(format!("http://{address}/")).header("Host", DOMAIN).send().await?;

@@ -12,7 +12,6 @@ use arc_swap::ArcSwap;
 use pontoon_kit::signing::SigningKeys;
 use pontoon_model::{Certificate, Challenge, Digest, Secret};
 use rustls::ServerConfig;
-use rustls::crypto::ring::default_provider;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
@@ -71,7 +70,7 @@ impl Secrets {
     /// TLS settings for users' connections. Certificates and keys that arrive later take effect at once.
     pub(crate) fn server_config(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
         let builder =
-            ServerConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions()?;
+            ServerConfig::builder_with_provider(pontoon_kit::tls::provider()).with_safe_default_protocol_versions()?;
         let mut config = builder.with_no_client_auth().with_cert_resolver(self.resolver.clone());
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
         config.ticketer = self.tickets.clone();

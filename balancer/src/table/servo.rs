@@ -145,7 +145,7 @@ impl Servo {
         let quiet = now.saturating_sub(self.failed_at.swap(now, Ordering::Relaxed));
         let forgotten = u32::try_from(quiet / FORGOTTEN_AFTER.as_millis() as u64).unwrap_or(u32::MAX);
         let count = |failures: u32| Some(failures.saturating_sub(forgotten).saturating_add(1));
-        let before = self.failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count).unwrap_or_default();
+        let before = self.failures.try_update(Ordering::Relaxed, Ordering::Relaxed, count).unwrap_or_default();
         let avoidance = pontoon_model::backoff(count(before).unwrap_or_default(), FIRST_AVOIDANCE, LONGEST_AVOIDANCE);
         self.avoided_until.store(now + avoidance.as_millis() as u64, Ordering::Relaxed);
         tracing::debug!(servo = %self.id, address = %self.address, "{failure}: avoided for {avoidance:?} or until it is healthy");

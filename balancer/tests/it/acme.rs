@@ -57,12 +57,12 @@ impl ServerCertVerifier for AnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        rustls::crypto::ring::default_provider().signature_verification_algorithms.supported_schemes()
+        pontoon_kit::tls::provider().signature_verification_algorithms.supported_schemes()
     }
 }
 
 fn authority(protocols: &[&[u8]]) -> Arc<ClientConfig> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = pontoon_kit::tls::provider();
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate));
     let mut config = builder.with_no_client_auth();

@@ -65,7 +65,7 @@ fn clients(address: SocketAddr, over: &Arc<AtomicBool>) -> Vec<JoinHandle<usize>
                 let answer = client.ask(&get("a.example")).await;
                 assert_eq!((answer.status(), answer.text()), (200, "hi"));
                 answered += 1;
-                connection = Some(client).filter(|_| keep && answer.header("connection") != Some("close"));
+                connection = (keep && answer.header("connection") != Some("close")).then_some(client);
             }
             answered
         })

@@ -35,7 +35,7 @@ pub fn browser(trusted: &[&Certificate], protocols: &[&[u8]]) -> Arc<ClientConfi
     for certificate in trusted {
         roots.add(CertificateDer::from_pem_slice(certificate.chain.as_bytes()).unwrap()).unwrap();
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = pontoon_kit::tls::provider();
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let mut config = builder.with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();

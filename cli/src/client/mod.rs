@@ -162,10 +162,10 @@ impl Client {
         if urls.is_empty() {
             return Err(ClientError::Address { url: String::new() });
         }
-        let (mut builder, trust_update) = (reqwest::Client::builder(), TrustUpdate::default());
+        let (mut builder, trust_update) = (pontoon_kit::tls::http_client(), TrustUpdate::default());
         let lacks_address = LacksAddress::default();
         if secure {
-            builder = builder.use_preconfigured_tls(match &context.ca {
+            builder = builder.tls_backend_preconfigured(match &context.ca {
                 Some(ca) => tls::config(ca, trust_update.clone(), lacks_address.clone())?,
                 None => tls::of_system()?,
             });

@@ -289,7 +289,7 @@ async fn serve_bytes(identity: &Identity, answer: &'static [u8]) -> SocketAddr {
     let shown = identity.certificate.clone() + &identity.ca;
     let chain = CertificateDer::pem_slice_iter(shown.as_bytes()).map(Result::unwrap).collect();
     let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = pontoon_kit::tls::provider();
     let builder = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let config = builder.with_no_client_auth().with_single_cert(chain, key).unwrap();
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));

@@ -8,7 +8,7 @@ use pontoon_kit::tls::{TlsFailure, followed};
 use pontoon_model::Digest;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
@@ -57,7 +57,7 @@ pub(crate) fn config(
     if roots.is_empty() {
         return Err(invalid("it contains no certificate in PEM format".into()));
     }
-    let provider = Arc::new(ring::default_provider());
+    let provider = pontoon_kit::tls::provider();
     let inner = WebPkiServerVerifier::builder_with_provider(store.into(), provider.clone()).build();
     let verifier =
         Verifier { inner: inner.map_err(|error| invalid(error.to_string()))?, roots, trust_update, lacks_address };
@@ -66,7 +66,7 @@ pub(crate) fn config(
 
 /// For the dashboard's address: trusts what a browser would.
 pub(crate) fn of_system() -> Result<ClientConfig, ClientError> {
-    let (mut store, provider) = (RootCertStore::empty(), Arc::new(ring::default_provider()));
+    let (mut store, provider) = (RootCertStore::empty(), pontoon_kit::tls::provider());
     store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     let verifier = WebPkiServerVerifier::builder_with_provider(store.into(), provider.clone()).build();
     with_verifier(provider, verifier.map_err(|_| ClientError::NoAuthority)?)
@@ -163,7 +163,7 @@ pub(crate) async fn fetch_authority(url: &reqwest::Url, fingerprint: Digest) -> 
     let invalid = |why: String| ClientError::Authority { why };
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
     let port = url.port_or_known_default().unwrap_or(443);
-    let provider = Arc::new(ring::default_provider());
+    let provider = pontoon_kit::tls::provider();
     let fetcher = Arc::new(Fetcher { fingerprint, found: Default::default() });
     let config = with_verifier(provider, fetcher.clone()).map_err(|error| invalid(error.to_string()))?;
     let name = ServerName::try_from(host.clone()).map_err(|error| invalid(error.to_string()))?;

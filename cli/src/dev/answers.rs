@@ -35,7 +35,7 @@ pub(super) async fn not_answering(
     timeout: Duration,
     progress: &Progress,
 ) -> reqwest::Result<Vec<AppName>> {
-    let http = reqwest::Client::builder()
+    let http = pontoon_kit::tls::http_client()
         .no_proxy()
         .redirect(reqwest::redirect::Policy::none())
         .timeout(REQUEST_TIMEOUT)

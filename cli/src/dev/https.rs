@@ -135,7 +135,6 @@ mod tests {
 
     use rustls::client::WebPkiServerVerifier;
     use rustls::client::danger::ServerCertVerifier as _;
-    use rustls::crypto::ring::default_provider;
     use rustls_pki_types::pem::PemObject as _;
     use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
@@ -152,7 +151,7 @@ mod tests {
         assert_eq!(fs::read(&https.certificate).unwrap(), trusted);
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(&trusted).unwrap()).unwrap();
-        let provider = Arc::new(default_provider());
+        let provider = pontoon_kit::tls::provider();
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
         let accepts = |names: &[&str], host: &str| {
             let made = https.issue(&names.iter().map(|name| (*name).to_owned()).collect()).unwrap();

@@ -510,8 +510,8 @@ async fn all_stopped_and_started_again_know_everything() {
     }
     cluster.all_have(&["a", "b", "c"]).await;
     let term = cluster.consensus(0).leadership().borrow().term;
-    for at in 0..3 {
-        cluster.nodes[at].take().unwrap().shut_down().await;
+    for node in &mut cluster.nodes[..3] {
+        node.take().unwrap().shut_down().await;
     }
     for at in 0..3 {
         cluster.restart(at).await;

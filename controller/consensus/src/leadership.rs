@@ -153,6 +153,7 @@ mod tests {
             vote: Vote::new_committed(3, 1),
             state: ServerState::Leader,
             current_leader: Some(1),
+            last_leader_contact: None,
             membership_config: StoredMembership::new(None, membership).into(),
             committed_membership_config: Default::default(),
         }

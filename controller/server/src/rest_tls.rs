@@ -9,7 +9,6 @@ use std::time::{Duration, SystemTime};
 use arc_swap::ArcSwap;
 use pontoon_kit::{Role, next_tick};
 use rustls::ServerConfig;
-use rustls::crypto::ring;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
@@ -111,7 +110,7 @@ fn changed(files: &TlsFiles, internal: &TlsFiles) -> Vec<Option<SystemTime>> {
 
 fn config(files: &TlsFiles, internal: &TlsFiles) -> Result<ServerConfig, TlsError> {
     let certificates = ByName { usual: files.read()?, internal: internal.read()? };
-    let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = ServerConfig::builder_with_provider(pontoon_kit::tls::provider());
     let builder = builder.with_safe_default_protocol_versions().map_err(|error| files.unusable(&error))?;
     let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::new(certificates));
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -155,7 +154,7 @@ impl TlsFiles {
         }
         let key = PrivateKeyDer::from_pem_slice(&read(&self.key)?);
         let key = key.map_err(|error| TlsError::Pem { path: self.key.clone(), what: "key", why: error.to_string() })?;
-        CertifiedKey::from_der(chain, key, &ring::default_provider())
+        CertifiedKey::from_der(chain, key, &pontoon_kit::tls::provider())
             .map(Arc::new)
             .map_err(|error| self.unusable(&error))
     }

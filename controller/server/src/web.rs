@@ -1,6 +1,5 @@
 //! TLS for servers on the internet: ACME authorities, and where sources are downloaded from.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::Client;
@@ -25,7 +24,7 @@ pub(crate) fn system_roots() -> Result<RootCertStore, String> {
 
 /// Accepts servers whose certificates lead to one of `roots`.
 pub(crate) fn tls(roots: RootCertStore) -> Result<ClientConfig, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = pontoon_kit::tls::provider();
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| error.to_string())?;
     Ok(builder.with_root_certificates(roots).with_no_client_auth())
@@ -34,8 +33,8 @@ pub(crate) fn tls(roots: RootCertStore) -> Result<ClientConfig, String> {
 /// A client for requests that change something: a redirected `POST` would become a `GET`, so it follows no redirects. Making one reads
 /// the trusted roots from the disk.
 pub(crate) fn client(connect_timeout: Duration, timeout: Duration) -> Result<Client, String> {
-    let client = Client::builder()
-        .use_preconfigured_tls(system_roots().and_then(tls)?)
+    let client = pontoon_kit::tls::http_client()
+        .tls_backend_preconfigured(system_roots().and_then(tls)?)
         .user_agent(concat!("pontoon/", env!("CARGO_PKG_VERSION")))
         .connect_timeout(connect_timeout)
         .timeout(timeout)

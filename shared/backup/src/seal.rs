@@ -41,6 +41,7 @@ impl From<DecryptError> for OpenError {
             DecryptError::ExcessiveWork { required, .. } => {
                 format!("its passphrase takes 2^{required} rounds of scrypt, and the limit is 2^{MOST_WORK}")
             }
+            other => other.to_string(),
         };
         Self::Foreign { why }
     }

@@ -74,14 +74,14 @@ impl SealKey {
     pub fn seal(&self, context: &[u8], value: &[u8]) -> Vec<u8> {
         let nonce: [u8; NONCE] = rand::random();
         let payload = Payload { msg: value, aad: context };
-        let sealed = self.cipher().encrypt(XNonce::from_slice(&nonce), payload).expect("far below 256 GiB");
+        let sealed = self.cipher().encrypt(&XNonce::from(nonce), payload).expect("far below 256 GiB");
         [&nonce[..], &sealed].concat()
     }
 
     pub fn open(&self, context: &[u8], sealed: &[u8]) -> Result<Vec<u8>, UnsealError> {
-        let (nonce, rest) = sealed.split_at_checked(NONCE).ok_or(UnsealError)?;
+        let (nonce, rest) = sealed.split_first_chunk::<NONCE>().ok_or(UnsealError)?;
         let payload = Payload { msg: rest, aad: context };
-        self.cipher().decrypt(XNonce::from_slice(nonce), payload).map_err(|_| UnsealError)
+        self.cipher().decrypt(&XNonce::from(*nonce), payload).map_err(|_| UnsealError)
     }
 
     fn cipher(&self) -> XChaCha20Poly1305 {

@@ -306,8 +306,8 @@ pub fn listing(files: impl IntoIterator<Item = (Digest, u64)>) -> Bytes {
 }
 
 pub fn parse_listing(bytes: &[u8]) -> impl Iterator<Item = (Digest, u64)> {
-    let file = |record: &[u8]| Some((Digest(*record.first_chunk()?), u64::from_be_bytes(*record.last_chunk()?)));
-    bytes.chunks_exact(40).filter_map(file)
+    let file = |record: &[u8; 40]| Some((Digest(*record.first_chunk()?), u64::from_be_bytes(*record.last_chunk()?)));
+    bytes.as_chunks().0.iter().filter_map(file)
 }
 
 /// In bytes. Packs have 8 MiB, but the list of one folder is not split, and takes about 100 bytes for each file.

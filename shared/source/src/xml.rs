@@ -6,11 +6,11 @@ use quick_xml::events::Event;
 /// The texts of the elements and attributes with this name, as far as the document can be read: it may be cut off.
 pub(crate) fn values(document: &str, name: &str) -> Vec<String> {
     let (mut reader, mut found, mut is_inside) = (Reader::from_str(document), Vec::new(), false);
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    let text = |raw: &str| raw.trim().to_owned();
     loop {
         match reader.read_event() {
             Ok(Event::Start(element)) => {
-                is_inside = element.local_name().as_ref() == name.as_bytes();
+                is_inside = element.local_name().as_ref() == name;
                 found.extend(element.try_get_attribute(name).ok().flatten().map(|attribute| text(&attribute.value)));
             }
             Ok(Event::Text(content)) if is_inside => found.push(text(&content)),
@@ -26,7 +26,7 @@ pub(crate) fn values_in(document: &str, parent: &str, name: &str) -> Vec<String>
     let (mut reader, mut found) = (Reader::from_str(document), Vec::new());
     loop {
         match reader.read_event() {
-            Ok(Event::Start(element)) if element.local_name().as_ref() == parent.as_bytes() => {
+            Ok(Event::Start(element)) if element.local_name().as_ref() == parent => {
                 let Ok(span) = reader.read_to_end(element.name()) else { return found };
                 found.extend(values(document.get(span.start as usize..span.end as usize).unwrap_or_default(), name));
             }

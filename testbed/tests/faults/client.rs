@@ -48,8 +48,11 @@ pub enum Answer {
 
 impl Client {
     pub fn new(number: u32, common: Arc<Common>) -> Self {
-        let http =
-            reqwest::Client::builder().timeout(REQUEST_TIMEOUT).no_proxy().build().expect("a plain client is made");
+        let http = pontoon_kit::tls::http_client()
+            .timeout(REQUEST_TIMEOUT)
+            .no_proxy()
+            .build()
+            .expect("a plain client is made");
         let at = number as usize % common.rest.len();
         let random = u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
         Self { number, common, http, at, written: 0, newest: 0, random, history: History::default() }

@@ -194,7 +194,7 @@ impl Filling {
 
 fn fill(stop: &AtomicBool, rest: &[String], token: &str) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let client = reqwest::Client::builder().timeout(Duration::from_secs(5)).no_proxy().build()?;
+    let client = pontoon_kit::tls::http_client().timeout(Duration::from_secs(5)).no_proxy().build()?;
     let mut at = 0;
     // Tries one controller after the other until one accepts the request. That it was done by an earlier attempt is no
     // fault here.

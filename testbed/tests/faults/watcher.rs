@@ -43,7 +43,7 @@ pub struct Watcher {
 impl Watcher {
     /// Begins at controller `first` after index `from`, where the apps must exist and have no labels.
     pub fn new(first: usize, from: u64, common: Arc<Common>) -> Self {
-        let http = reqwest::Client::builder()
+        let http = pontoon_kit::tls::http_client()
             .connect_timeout(SILENCE_TIMEOUT)
             .no_proxy()
             .build()

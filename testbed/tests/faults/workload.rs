@@ -206,7 +206,7 @@ fn joined<F: Future<Output = History>>(parts: Vec<F>) -> History {
 /// Creates an app through any controller that accepts it; returns the index of the change.
 fn create(common: &Common, app: &str) -> Result<u64> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let client = reqwest::Client::builder().timeout(Duration::from_secs(5)).no_proxy().build()?;
+    let client = pontoon_kit::tls::http_client().timeout(Duration::from_secs(5)).no_proxy().build()?;
     let key = format!("{:032x}", SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_nanos());
     let mut at = 0;
     until(&format!("{app} to be created"), PATIENCE, || {

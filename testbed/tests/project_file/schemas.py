@@ -7,9 +7,9 @@ import json
 import re
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
-import tomllib
 from jsonschema import Draft7Validator
 
 WRONG = {

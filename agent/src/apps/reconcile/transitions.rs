@@ -248,7 +248,7 @@ impl Reconciler {
         let kept = self.journal.memory().begun.get(&servo).cloned().flatten();
         let Some(track) = self.settle(servo) else { return };
         let routed = track.report.address.is_some();
-        let ran = Some(now().since(track.running_since)).filter(|_| track.running_since != Timestamp(0));
+        let ran = (track.running_since != Timestamp(0)).then(|| now().since(track.running_since));
         let retry_at = track.crashed(now());
         track.phase = Phase::Ended { retry_at };
         let completion = spec.as_ref().filter(|spec| !spec.one_off).map(|spec| spec.container.completion);

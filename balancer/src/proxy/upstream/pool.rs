@@ -64,6 +64,7 @@ pub(crate) enum Sender {
 
 impl Sender {
     /// Sends a request; returns it in the error if nothing of it was sent.
+    #[expect(clippy::result_large_err, reason = "hyper's error, which holds the request")]
     pub(crate) async fn send(
         &mut self,
         request: Request<RequestBody>,

@@ -253,7 +253,7 @@ fn undeployed(AppSettings { stored, live, .. }: &AppSettings) -> BTreeSet<Settin
 
 fn scale_of(facts: &Facts) -> BTreeMap<ProcessName, Scale> {
     let describe = |(process, scale): (&ProcessName, &AppScale)| {
-        let count = Some(scale.count).filter(|_| !facts.autoscaled.contains(process));
+        let count = (!facts.autoscaled.contains(process)).then_some(scale.count);
         let sites = Some(scale.sites.clone()).filter(|sites| !sites.is_empty());
         let (memory, cpu) = (Some(Memory(scale.memory)), Some(Cores(scale.cpu)));
         (process.clone(), Scale::Table { count, memory, cpu, sites })

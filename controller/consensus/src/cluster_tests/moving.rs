@@ -63,8 +63,8 @@ async fn controllers_that_moved_one_after_the_other_are_members_again_by_themsel
         cluster.all_have(&[&app]).await;
     }
     // After a power cut, with outdated configurations, the membership has the addresses of the others.
-    for at in 0..3 {
-        cluster.nodes[at].take().unwrap().vanish().await;
+    for node in &mut cluster.nodes[..3] {
+        node.take().unwrap().vanish().await;
     }
     for at in 0..3 {
         let listener = wait_for_port(cluster.members[at].grpc).await;

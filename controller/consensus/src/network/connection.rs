@@ -11,8 +11,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes};
 use pontoon_model::wire::Wire;
@@ -32,7 +32,7 @@ use super::{Network, Purpose, transfer};
 
 type RpcError = RPCError<TypeConfig>;
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotFile>;
-type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>;
+type AppendResults<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>;
 
 /// A follower that does not answer entries for this long is disconnected and connected again. Long enough for a slow
 /// disk's flush and 1 MiB over a slow link; a leader's lease does not depend on it.
@@ -110,7 +110,7 @@ impl Connection {
     async fn heartbeat(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
-    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let kept = || self.heartbeats.lock().unwrap_or_else(PoisonError::into_inner);
         let client = self.client()?;
         let address = self.key().1;
@@ -121,7 +121,7 @@ impl Connection {
             None => HeartbeatStream::open(client, address, request).await,
         };
         let (stream, answer) = answered.map_err(|status| self.failed(&status))?;
-        let result = StreamAppendResult::from(message::decode::<Appended>(self.id(), &answer).map_err(unusable)?);
+        let result = AppendResult::from(message::decode::<Appended>(self.id(), &answer).map_err(unusable)?);
         // After a refusal the follower ends the stream.
         *kept() = result.is_ok().then_some(stream);
         Ok(result)
@@ -215,7 +215,7 @@ async fn next_result(
     connection: &Connection,
     answers: &mut Streaming<RaftMessage>,
     unanswered: &Unanswered,
-) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
+) -> Option<Result<AppendResult<TypeConfig>, RpcError>> {
     let mut waiting_since = None;
     let message = loop {
         match timeout(APPEND_SILENCE / 5, answers.message()).await {

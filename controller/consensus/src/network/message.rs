@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use pontoon_model::wire::{Wire, WireError};
 use pontoon_model::{Digest, wire};
@@ -230,37 +230,40 @@ impl Append {
     }
 }
 
-impl From<&StreamAppendResult<TypeConfig>> for Appended {
-    fn from(result: &StreamAppendResult<TypeConfig>) -> Self {
+impl From<&AppendResult<TypeConfig>> for Appended {
+    fn from(result: &AppendResult<TypeConfig>) -> Self {
         match result {
             Ok(flushed) => Appended::Flushed(record(flushed)),
-            Err(StreamAppendError::Conflict(id)) => Appended::Conflict(id.into()),
-            Err(StreamAppendError::HigherVote(vote)) => Appended::HigherVote(vote.into()),
+            Err(AppendError::Conflict { log_id, hint: _ }) => Appended::Conflict(log_id.into()),
+            Err(AppendError::HigherVote(vote)) => Appended::HigherVote(vote.into()),
         }
     }
 }
 
-impl From<Appended> for StreamAppendResult<TypeConfig> {
+impl From<Appended> for AppendResult<TypeConfig> {
     fn from(appended: Appended) -> Self {
         match appended {
             Appended::Flushed(id) => Ok(id.map(LogId::from)),
-            Appended::Conflict(id) => Err(StreamAppendError::Conflict(id.into())),
-            Appended::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+            Appended::Conflict(id) => Err(AppendError::Conflict { log_id: id.into(), hint: None }),
+            Appended::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
         }
     }
 }
 
 impl From<&VoteRequest<TypeConfig>> for Ballot {
     fn from(request: &VoteRequest<TypeConfig>) -> Self {
-        let transfer = request.leadership_transfer;
+        let transfer = request.leadership_transfer_from.is_some();
         Self { vote: (&request.vote).into(), last: record(&request.last_log_id), transfer }
     }
 }
 
-impl From<Ballot> for VoteRequest<TypeConfig> {
-    fn from(ballot: Ballot) -> Self {
-        let mut request = VoteRequest::new(ballot.vote.into(), ballot.last.map(LogId::from));
-        request.leadership_transfer = ballot.transfer;
+impl Ballot {
+    /// The request as the voter whose vote is `own` sees it. A transfer only overrides the lease of the leader that
+    /// began it. That leader had the term before the candidate's, and a term has one leader.
+    pub(super) fn into_request(self, own: Vote) -> VoteRequest<TypeConfig> {
+        let mut request = VoteRequest::<TypeConfig>::new(self.vote.into(), self.last.map(LogId::from));
+        let is_next_term = own.leader_id().term + 1 == request.vote.leader_id().term;
+        request.leadership_transfer_from = (self.transfer && is_next_term).then_some(own);
         request
     }
 }
@@ -358,7 +361,7 @@ mod tests {
             entries: vec![entry],
         };
         let mut ballot = VoteRequest::new(vote(), Some(log_id(3)));
-        ballot.leadership_transfer = true;
+        ballot.leadership_transfer_from = Some(vote());
         let meta = SnapshotMeta { last_log_id: Some(log_id(3)), ..SnapshotMeta::default() };
         let committed = Some(EntryMark { index: 3, digest: Some(Digest([1; 32])) });
         let all = [
@@ -406,6 +409,16 @@ mod tests {
     }
 
     #[test]
+    fn a_transfer_only_overrides_the_lease_of_the_term_before_it() {
+        let seen_by = |own_term, transfer| {
+            let ballot = Ballot { vote: (&Vote::new(5, 9)).into(), last: None, transfer };
+            ballot.into_request(Vote::new_committed(own_term, 7)).leadership_transfer_from
+        };
+        assert_eq!(seen_by(4, true), Some(Vote::new_committed(4, 7)));
+        assert_eq!([seen_by(3, true), seen_by(5, true), seen_by(4, false)], [None; 3]);
+    }
+
+    #[test]
     fn requests_and_answers_are_decoded_as_they_were_encoded() {
         let entries = (4..6).map(|index| Entry { log_id: log_id(index), payload: EntryPayload::Blank });
         let request = AppendEntriesRequest {
@@ -419,10 +432,10 @@ mod tests {
         for result in [
             Ok(None),
             Ok(Some(log_id(3))),
-            Err(StreamAppendError::Conflict(log_id(3))),
-            Err(StreamAppendError::HigherVote(vote())),
+            Err(AppendError::Conflict { log_id: log_id(3), hint: None }),
+            Err(AppendError::HigherVote(vote())),
         ] {
-            assert_eq!(StreamAppendResult::<TypeConfig>::from(Appended::from(&result)), result);
+            assert_eq!(AppendResult::<TypeConfig>::from(Appended::from(&result)), result);
         }
     }
 }

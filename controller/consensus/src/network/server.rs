@@ -95,7 +95,7 @@ impl RaftService {
         let (mut sender, from, ballot): (_, _, Ballot) = self.decode(request)?;
         sender.check_vote(from, &ballot.vote)?;
         self.comparer.check_history_of(from)?;
-        let ballot = VoteRequest::from(ballot);
+        let ballot = ballot.into_request(self.raft.metrics().borrow_watched().vote);
         if !self.comparer.continuity().may_elect(ballot.last_log_id.map_or(0, |last| last.index())) {
             return Err(Status::aborted("another controller may have committed entries that the candidate lacks"));
         }
@@ -156,7 +156,7 @@ impl services::Raft for RaftService {
             requests.take_while(|request| std::future::ready(request.is_some())).filter_map(std::future::ready);
         let results = self.raft.stream_append(requests).map(move |result| {
             let result = result.map_err(stopped)?;
-            if !matches!(result, Err(openraft::raft::StreamAppendError::HigherVote(_))) {
+            if !matches!(result, Err(openraft::raft::AppendError::HigherVote(_))) {
                 heard.update();
             }
             encode(id, caller.load(Ordering::Relaxed), Appended::from(&result))

@@ -7,7 +7,7 @@ use super::super::layout::{LogIdRecord, VoteRecord};
 use super::super::simulation::events::{At, MessageSeen, VoteSeen};
 use super::super::types::{LogId, Vote};
 use super::message::{self, Append, Appended, Ballot, SnapshotBegin, SnapshotTaken, Voted};
-use openraft::raft::{StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse};
+use openraft::raft::{AppendError, AppendResult, VoteResponse};
 use openraft::vote::RaftLeaderId;
 
 fn at(id: Option<LogId>) -> Option<At> {
@@ -47,13 +47,13 @@ pub(in super::super) fn read(to: u64, path: &str, bytes: &[u8]) -> Option<Messag
                 entries: request.entries.len(),
             }
         }
-        Appended::KIND => match StreamAppendResult::from(message::decode::<Appended>(to, &encoded).ok()?) {
+        Appended::KIND => match AppendResult::from(message::decode::<Appended>(to, &encoded).ok()?) {
             Ok(flushed) => MessageSeen::Flushed(at(flushed)),
-            Err(StreamAppendError::Conflict(id)) => MessageSeen::Conflict(at(Some(id))?),
-            Err(StreamAppendError::HigherVote(vote)) => MessageSeen::HigherVote(seen(&vote)),
+            Err(AppendError::Conflict { log_id, .. }) => MessageSeen::Conflict(at(Some(log_id))?),
+            Err(AppendError::HigherVote(vote)) => MessageSeen::HigherVote(seen(&vote)),
         },
         Ballot::KIND => {
-            let request = VoteRequest::from(message::decode::<Ballot>(to, &encoded).ok()?);
+            let request = message::decode::<Ballot>(to, &encoded).ok()?.into_request(Vote::new(0, to));
             MessageSeen::Ballot { pre, vote: seen(&request.vote), last: at(request.last_log_id) }
         }
         Voted::KIND => {

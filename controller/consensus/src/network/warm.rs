@@ -8,12 +8,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
 use pontoon_proto::RaftMessage;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tonic::Streaming;
 
-use super::super::types::{Peer, Raft};
+use super::super::types::{Peer, Raft, TypeConfig};
 use super::{Connection, Network, Purpose};
 
 /// A controller that is back can be asked for its vote a second later.
@@ -29,10 +30,12 @@ const WARM: [Purpose; 2] = [Purpose::Entries, Purpose::Heartbeats];
 pub(in super::super) async fn keep_warm(network: Network, raft: Raft) {
     let mut server = raft.server_metrics();
     loop {
-        let others: Vec<(u64, Peer)> = {
-            let metrics = server.borrow_and_update();
-            let members = metrics.membership_config.nodes();
-            members.filter(|(id, _)| *id != raft.node_id()).map(|(id, peer)| (*id, peer.clone())).collect()
+        let seen = server.borrow_and_update().clone();
+        let others = seen.membership_config.nodes().filter(|(id, _)| **id != seen.id);
+        let others: Vec<(u64, Peer)> = others.map(|(id, peer)| (*id, peer.clone())).collect();
+        // The metrics also change with every heartbeat.
+        let has_changed = |now: &RaftServerMetrics<TypeConfig>| {
+            now.vote != seen.vote || now.membership_config != seen.membership_config
         };
         network.shared.addresses.set_members(others.iter().map(|(id, peer)| (*id, peer.grpc)));
         network.keep_only(&others.iter().map(|(id, _)| *id).collect::<Vec<_>>());
@@ -42,7 +45,7 @@ pub(in super::super) async fn keep_warm(network: Network, raft: Raft) {
             let mut ended: FuturesUnordered<_> = answers.into_iter().map(StreamExt::into_future).collect();
             tokio::select! {
                 biased;
-                _ = server.changed() => {}
+                _ = server.wait_until(has_changed) => {}
                 Some(_) = ended.next() => {}
                 () = sleep(MAX_WATCH) => {}
             }

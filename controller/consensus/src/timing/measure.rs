@@ -195,7 +195,7 @@ impl TimingTask {
     /// Measures regularly, and chooses while this controller leads; never returns.
     pub(crate) async fn run(self) {
         let mut chooser = Chooser::default();
-        for round in 0u64.. {
+        for round in 0..u64::MAX {
             tokio::time::sleep(MEASURE_INTERVAL).await;
             let others = self.peers.others();
             let voters: Vec<ControllerId> = others.iter().filter(|peer| peer.is_voter()).map(Peer::id).collect();

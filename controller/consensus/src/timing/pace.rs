@@ -117,6 +117,14 @@ impl openraft::Instant for PacedInstant {
     fn now() -> Self {
         Self(TokioInstant::now())
     }
+
+    fn checked_add(&self, own: Duration) -> Option<Self> {
+        self.0.checked_add(real(own)).map(Self)
+    }
+
+    fn checked_sub(&self, own: Duration) -> Option<Self> {
+        self.0.checked_sub(real(own)).map(Self)
+    }
 }
 
 impl Add<Duration> for PacedInstant {

@@ -109,7 +109,7 @@ impl<'a> Draft<'a> {
         let host = ranking.take(want).and_then(|name| self.state.host(&name)).cloned().ok_or_else(NoFit::default)?;
         // The first servo decides where the volumes are, and so all others. In a group, only the first must be on its host.
         let is_alike = !want.runs_on.has_volumes() && !crate::placement::groups::is_bound(&self.state, want);
-        self.ranking = Some((kind, ops + 1, ranking)).filter(|_| is_alike);
+        self.ranking = is_alike.then_some((kind, ops + 1, ranking));
         Ok(host)
     }
 

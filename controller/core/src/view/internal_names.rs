@@ -119,8 +119,7 @@ fn add_clients_routes(
 fn member_target(state: &State, from: &Host, member: &Member, what_for: MemberUse) -> Option<InternalTarget> {
     let servo = state.servo(member.servo?)?;
     let rank = servo.desired.is_run().then_some(distance(state.host(&servo.host)?, from));
-    let (port, member) =
-        (Some(state.engine_of(&servo.app).port()).filter(|_| what_for != MemberUse::Write), Some(what_for));
+    let (port, member) = ((what_for != MemberUse::Write).then(|| state.engine_of(&servo.app).port()), Some(what_for));
     Some(InternalTarget { rank, port, member, ..target(state, from, servo)? })
 }
 

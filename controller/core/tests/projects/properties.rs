@@ -74,7 +74,7 @@ fn file(bits: u8) -> Vec<Service> {
     let b = with(2, with(1, service("b"), Service::with_volume), |b| b.after("a"));
     let mut c = with(3, service("c"), |c| Service { count: 3, ..c });
     c.settings.health_command = Some("check".into());
-    [a, b].into_iter().chain(Some(c).filter(|_| bits >> 4 & 1 == 0)).collect()
+    [a, b].into_iter().chain((bits >> 4 & 1 == 0).then_some(c)).collect()
 }
 
 /// Does what the leader and the agents do for the next step of a move.

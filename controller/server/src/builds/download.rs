@@ -109,8 +109,8 @@ impl Downloads {
 
     /// For a client that connects only to allowed addresses, once its URLs are checked.
     fn client(&self) -> Result<ClientBuilder, String> {
-        Ok(Client::builder()
-            .use_preconfigured_tls(web::system_roots().and_then(web::tls)?)
+        Ok(pontoon_kit::tls::http_client()
+            .tls_backend_preconfigured(web::system_roots().and_then(web::tls)?)
             .user_agent(concat!("pontoon/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT_TIMEOUT)
             .read_timeout(IDLE_TIMEOUT)

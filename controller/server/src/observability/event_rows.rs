@@ -143,7 +143,7 @@ fn build(row: &Build, caller: &Caller) -> Value {
         BuildState::Running { .. } => ("running", None, None),
         BuildState::Ended { outcome: BuildOutcome::Succeeded { .. }, .. } => ("succeeded", None, None),
         BuildState::Ended { outcome: BuildOutcome::Failed { reason, last_lines }, .. } => {
-            ("failed", Some(reason), Some(last_lines).filter(|_| caller.can_read_commands(&row.app)))
+            ("failed", Some(reason), caller.can_read_commands(&row.app).then_some(last_lines))
         }
     };
     json!({

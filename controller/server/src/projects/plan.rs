@@ -179,7 +179,7 @@ fn change_of(
     // A servo that can run outside the group finds the others through its links.
     let uses_links = !wanted.is_group || scale.count.total() > 1;
     let links: Vec<_> = wanted.project.services.iter().filter(|_| uses_links).map(|other| &other.aliases).collect();
-    let copies = Some(wanted.project.copies).filter(|_| !service.volumes.is_empty());
+    let copies = (!service.volumes.is_empty()).then_some(wanted.project.copies);
     let fingerprint = serde_json::json!([source.blob.digest, service.aliases, links, copies]).to_string();
     Ok(ServiceChange {
         needs: service.needs.iter().map(|(name, need)| (name.clone(), need.condition)).collect(),

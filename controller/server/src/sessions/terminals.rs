@@ -120,9 +120,7 @@ impl Terminals {
         };
         let opened = self.open_here(&request).await;
         let opened = opened.ok_or_else(|| Status::not_found("the agent is not connected to this controller"))?;
-        let TerminalStream { to_agent, mut from_agent } = opened.map_err(|error| match error {
-            _ => Status::aborted(error.to_string()),
-        })?;
+        let TerminalStream { to_agent, mut from_agent } = opened.map_err(|error| Status::aborted(error.to_string()))?;
         let (to_client, receiver) = mpsc::channel(BUFFER);
         pontoon_kit::spawn(async move {
             let up = async {

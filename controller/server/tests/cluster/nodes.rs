@@ -84,7 +84,7 @@ impl Cluster {
             members: (0..count).map(member).collect(),
             rest: ports[count..].to_vec(),
             running: (0..count).map(|_| None).collect(),
-            http: reqwest::Client::new(),
+            http: pontoon_kit::tls::http_client().build().unwrap(),
             certificate_life_s,
         };
         for node in 0..count {

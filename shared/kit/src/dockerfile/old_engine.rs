@@ -72,7 +72,7 @@ impl Instruction {
             "--mount" => mount_option(value, "from"),
             _ => None,
         });
-        of_flags.chain(Some(split(&self.rest).0).filter(|_| self.name == "FROM"))
+        of_flags.chain((self.name == "FROM").then(|| split(&self.rest).0))
     }
 
     fn rewrite_flags(&mut self, result: &mut ForOldEngine) -> Result<(), String> {

@@ -5,6 +5,7 @@ mod credentials;
 mod detour;
 mod direct;
 mod failure;
+mod http_client;
 mod incoming;
 mod pinned;
 mod succession;
@@ -20,12 +21,14 @@ pub use detour::{Detour, direct_or_detour};
 pub(crate) use direct::connect;
 pub use direct::{Met, Stream, accept, dial, dial_with, handshake, meet};
 pub use failure::TlsFailure;
+pub use http_client::{http_client, http_client_of_system};
 pub use incoming::{Extras, incoming, incoming_with};
 pub use pinned::{PinnedChannelError, pinned_channel};
 pub use succession::followed;
 
 /// The crypto provider for all TLS. It must be explicit, because rustls has no default if two providers are linked.
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds for every target without cmake")]
+pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(ring::default_provider()));
     PROVIDER.clone()
 }

@@ -78,12 +78,12 @@ fn maven_artifacts(pom: &str) -> Vec<String> {
             Ok(Event::Eof) | Err(_) => return names,
             Ok(_) => continue,
         };
-        if matches!(element.local_name().as_ref(), b"project" | b"dependencies") {
+        if matches!(element.local_name().as_ref(), "project" | "dependencies") {
             continue;
         }
         let Ok(span) = reader.read_to_end(element.name()) else { return names };
         let inner = pom.get(span.start as usize..span.end as usize).unwrap_or_default();
-        if element.local_name().as_ref() == b"dependency" && xml::values(inner, "scope") != ["test"] {
+        if element.local_name().as_ref() == "dependency" && xml::values(inner, "scope") != ["test"] {
             names.extend(xml::values(inner, "artifactId").into_iter().next());
         }
     }

@@ -33,7 +33,7 @@ pub(super) fn render(compose: &str, settings: &str, setting: &Setting, out: &mut
         let (default, filled) = (filler.variables[&name].clone(), filler.variable(&name, 0)?);
         let is_generated = filled.is_secret && (filler.out.generated.contains_key(&name) || default.contains("${"));
         if !filled.has_domain {
-            filler.out.add_input(&name, false, is_generated, Some(default).filter(|_| !is_generated));
+            filler.out.add_input(&name, false, is_generated, (!is_generated).then_some(default));
         }
     }
     filler.add_routes()?;
@@ -62,7 +62,7 @@ pub(super) fn render(compose: &str, settings: &str, setting: &Setting, out: &mut
     let mut lines = String::new();
     for (name, default) in &env {
         let is_required = default.text.is_empty() && used.iter().any(|one| one.name == *name && one.is_required());
-        out.add_input(name, is_required, default.is_secret, Some(default.text.clone()).filter(|_| !default.is_secret));
+        out.add_input(name, is_required, default.is_secret, (!default.is_secret).then(|| default.text.clone()));
         // Compose expands the variables in it, but not in what a person has given.
         let value = setting.values.get(name).map_or(default.text.clone(), |given| given.replace('$', "$$"));
         lines += &format!("{}\n", dotenv::line(name, &value));
@@ -214,7 +214,7 @@ impl Filler<'_> {
                 .domains
                 .iter()
                 .any(|other| other["host"] == domain["host"] && other["serviceName"] != domain["serviceName"]);
-            let path = Some(text(&domain["path"])).filter(|_| is_shared).unwrap_or_default();
+            let path = if is_shared { text(&domain["path"]) } else { Default::default() };
             self.out.notes.extend(
                 (domain["stripPath"] == true)
                     .then(|| format!("the path {path} is not removed from the requests to {service}")),

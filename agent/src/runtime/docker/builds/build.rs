@@ -10,7 +10,8 @@ use bollard::body_try_stream;
 use bollard::errors::Error as EngineError;
 use bollard::models::{ContainerCreateBody, HostConfig};
 use bollard::query_parameters::{
-    InspectContainerOptions, KillContainerOptions, ListContainersOptionsBuilder, UploadToContainerOptionsBuilder,
+    InspectContainerOptions, InspectImageOptions, KillContainerOptions, ListContainersOptionsBuilder,
+    UploadToContainerOptionsBuilder,
 };
 use flate2::read::GzDecoder;
 use futures_util::StreamExt;
@@ -115,7 +116,10 @@ impl DockerRuntime {
 
     /// Whether the scripts in the build image are those of another version.
     async fn has_outdated_image(&self, spec: &BuildSpec) -> bool {
-        let Ok(image) = self.engine.inspect_image(&builder_of(spec).build_image()).await else { return false };
+        let Ok(image) = self.engine.inspect_image(&builder_of(spec).build_image(), None::<InspectImageOptions>).await
+        else {
+            return false;
+        };
         let labels = image.config.and_then(|config| config.labels).unwrap_or_default();
         labels.get(STEPS_LABEL.0).map(String::as_str) != Some(STEPS_LABEL.1)
     }

@@ -8,7 +8,7 @@ use std::io::{self, BufReader, BufWriter, Read, Seek};
 use std::path::Path;
 use std::time::Duration;
 
-use bollard::query_parameters::CreateImageOptionsBuilder;
+use bollard::query_parameters::{CreateImageOptionsBuilder, InspectImageOptions};
 use bollard::{ClientVersion, body_full};
 use flate2::read::GzDecoder;
 use futures_util::TryStreamExt;
@@ -90,7 +90,7 @@ impl DockerRuntime {
         if name.contains('@') || path == Runtime::COMPOSE_DOCKERFILE {
             return Ok(false);
         }
-        let Ok(image) = self.engine.inspect_image(name).await else { return Ok(false) };
+        let Ok(image) = self.engine.inspect_image(name, None::<InspectImageOptions>).await else { return Ok(false) };
         let is_in_registry = tags::pulled_digest(&self.engine, &image, name, logins).await?.is_some()
             || tags::is_in_named_registry(&self.engine, name, logins).await?;
         if !is_in_registry {

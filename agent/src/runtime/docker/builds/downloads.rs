@@ -16,7 +16,7 @@ use pontoon_kit::SpawnBoxed;
 use pontoon_model::Wall;
 use pontoon_proto::{BalancerSources, LogLine};
 use reqwest::redirect::Policy;
-use reqwest::{Body, Certificate, Client, Url};
+use reqwest::{Body, Client, Url};
 use tokio::net::{TcpListener, lookup_host};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -116,15 +116,13 @@ impl Downloader {
             };
             return Err(format!("{refused} is not on the internet; {advice}").into());
         }
-        let client = Client::builder()
+        let client = pontoon_kit::tls::http_client_of_system()
             .user_agent(concat!("pontoon/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT_TIMEOUT)
             .redirect(Policy::none())
             // Through a proxy, nobody could check the address.
             .no_proxy()
             .resolve_to_addrs(host, &addresses);
-        let roots = rustls_native_certs::load_native_certs().certs;
-        let roots = roots.iter().filter_map(|root| Certificate::from_der(root).ok());
-        Ok(roots.fold(client, |client, root| client.add_root_certificate(root)).build()?)
+        Ok(client.build()?)
     }
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
 
+use bollard::query_parameters::ExportImageOptions;
 use futures_util::{StreamExt, TryStreamExt};
 use pontoon_model::Digest;
 use tokio_util::io::{StreamReader, SyncIoBridge};
@@ -42,7 +43,11 @@ impl DockerRuntime {
             Err(error) => tracing::info!(image = id, %error, "cannot read single layers from Docker's files"),
         }
         say(job, "-----> Exporting the whole image, since this host cannot read single layers of it").await;
-        let saved = self.patient_engine().export_image(id).map_err(|error| io::Error::other(describe(&error))).boxed();
+        let saved = self
+            .patient_engine()
+            .export_image(id, None::<ExportImageOptions>)
+            .map_err(|error| io::Error::other(describe(&error)))
+            .boxed();
         let reader = SyncIoBridge::new(StreamReader::new(saved));
         let (bundle, parts) = (job.bundle.clone(), job.parts.clone());
         let splitting = move || {

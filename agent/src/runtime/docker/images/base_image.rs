@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use bollard::Docker;
 use bollard::models::{ContainerSummary, ImageInspect, ImageSummary};
-use bollard::query_parameters::{ListContainersOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions};
+use bollard::query_parameters::{
+    InspectImageOptions, ListContainersOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions,
+};
 use pontoon_kit::clock;
 use pontoon_model::{Runtime, ServoSpec};
 use pontoon_proto::BaseImageAge;
@@ -52,7 +54,7 @@ impl DockerRuntime {
             let built = self.image_builder.build(runtime, Needed::RunImage, None).await;
             built.map_err(|why| RuntimeError::ImageMissing { image: image.clone(), why })?;
         }
-        self.engine.inspect_image(&image).await.map_err(unreachable)
+        self.engine.inspect_image(&image, None::<InspectImageOptions>).await.map_err(unreachable)
     }
 
     /// Removes the images of bundles whose run image was replaced, once their apps have done without them for a while.
@@ -144,7 +146,7 @@ pub(in crate::runtime::docker) async fn inspect(
     engine: &Docker,
     image: &str,
 ) -> Result<Option<ImageInspect>, RuntimeError> {
-    match engine.inspect_image(image).await {
+    match engine.inspect_image(image, None::<InspectImageOptions>).await {
         Err(error) if status(&error) == Some(404) => Ok(None),
         found => found.map(Some).map_err(unreachable),
     }

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use bollard::models::{ContainerConfig, ContainerCreateBody, ImageInspect};
 use bollard::query_parameters::{
-    CommitContainerOptionsBuilder, ImportImageOptions, ListImagesOptionsBuilder, RemoveContainerOptionsBuilder,
-    RemoveImageOptionsBuilder, UploadToContainerOptionsBuilder,
+    CommitContainerOptionsBuilder, ImportImageOptions, InspectImageOptions, ListImagesOptionsBuilder,
+    RemoveContainerOptionsBuilder, RemoveImageOptionsBuilder, UploadToContainerOptionsBuilder,
 };
 use bollard::{Docker, body_try_stream};
 use bytes::Bytes;
@@ -76,7 +76,7 @@ impl Images {
         let _creating = self.creating.lock().await;
         let image = format!("{REPOSITORY}:{tag}");
         if !self.is_known(digest, &tag) {
-            if engine.inspect_image(&image).await.is_err() {
+            if engine.inspect_image(&image, None::<InspectImageOptions>).await.is_err() {
                 create(engine, settings, launch, base, &image).await.map_err(failed)?;
             }
             if let Ok(mut known) = self.known.lock() {
@@ -138,7 +138,7 @@ pub(in crate::runtime::docker) async fn collect_garbage(
 
 /// A build whose steps were all cached gives an image with the date of an earlier one.
 async fn was_just_named(engine: &Docker, image: &str) -> bool {
-    let Ok(found) = engine.inspect_image(image).await else { return false };
+    let Ok(found) = engine.inspect_image(image, None::<InspectImageOptions>).await else { return false };
     let named_at = found.metadata.and_then(|metadata| clock::parse_rfc3339(&metadata.last_tag_time?));
     named_at.is_some_and(|at| Duration::from_millis(clock::unix_millis().saturating_sub(at)) < IN_USE)
 }
@@ -176,10 +176,10 @@ async fn create(
             true => image.to_owned(),
             false => format!("{REPOSITORY}:{}-{}", layer.digest.short(), short_id(&below)),
         };
-        if engine.inspect_image(&name).await.is_err() {
+        if engine.inspect_image(&name, None::<InspectImageOptions>).await.is_err() {
             add_layer(engine, settings, launch.file_of(layer).await?, &below, &run_image, &name).await?;
         }
-        below = engine.inspect_image(&name).await.map_err(|error| describe(&error))?;
+        below = engine.inspect_image(&name, None::<InspectImageOptions>).await.map_err(|error| describe(&error))?;
     }
     Ok(())
 }
@@ -228,7 +228,7 @@ async fn load(engine: &Docker, head: Vec<u8>, layer: File, size: u64, image: &st
     let answers = engine.import_image(ImportImageOptions::default(), body_try_stream(body), None);
     answers.try_for_each(|_| std::future::ready(Ok(()))).await.map_err(|error| describe(&error))?;
     // Docker may report no error although the image was not loaded.
-    engine.inspect_image(image).await.map(|_| ()).map_err(|error| describe(&error))
+    engine.inspect_image(image, None::<InspectImageOptions>).await.map(|_| ()).map_err(|error| describe(&error))
 }
 
 /// The beginning of a saved image: configuration, manifest, empty files for the layers of `base`, and the

@@ -9,6 +9,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use bollard::models::ImageInspect;
+use bollard::query_parameters::InspectImageOptions;
 use pontoon_kit::dockerfile::sources_of_trigger;
 use pontoon_model::Digest;
 
@@ -30,7 +31,7 @@ impl DockerRuntime {
     ) -> Result<(), Failure> {
         let (mut open, mut seen) = (Vec::from_iter(names.iter().cloned()), names);
         while let Some(name) = open.pop() {
-            let found = match self.engine.inspect_image(&name).await {
+            let found = match self.engine.inspect_image(&name, None::<InspectImageOptions>).await {
                 // The builder pulls it with the app's logins, or says what is wrong with the name.
                 Err(error) if matches!(status(&error), Some(400 | 404)) => None,
                 found => Some(found.map_err(|error| describe(&error))?),

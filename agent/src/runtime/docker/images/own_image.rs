@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::models::{ImageConfig, ImageInspect};
-use bollard::query_parameters::{ImportImageOptions, ListImagesOptions, TagImageOptionsBuilder};
+use bollard::query_parameters::{ImportImageOptions, InspectImageOptions, ListImagesOptions, TagImageOptionsBuilder};
 use bollard::{Docker, body_try_stream};
 use flate2::read::GzDecoder;
 use futures_util::StreamExt;
@@ -37,7 +37,7 @@ impl DockerRuntime {
     /// Saves the image `id` as the bundle of a build. Returns the port that its web servos must listen on.
     pub(in crate::runtime::docker) async fn save_image(&self, id: &str, job: &BuildJob) -> Result<u16, RuntimeError> {
         let engine = self.patient_engine();
-        let image = engine.inspect_image(id).await.map_err(unreachable)?;
+        let image = engine.inspect_image(id, None::<InspectImageOptions>).await.map_err(unreachable)?;
         check_platform(&image).map_err(RuntimeError::Build)?;
         let limits = Limits::NOW;
         let packed = self.export(id, job, limits).await;
@@ -56,7 +56,11 @@ impl DockerRuntime {
     }
 
     pub(in crate::runtime::docker) async fn facts_of(&self, bundle: Digest) -> Result<ImageFacts, RuntimeError> {
-        let image = self.patient_engine().inspect_image(&name_of(bundle)).await.map_err(unreachable)?;
+        let image = self
+            .patient_engine()
+            .inspect_image(&name_of(bundle), None::<InspectImageOptions>)
+            .await
+            .map_err(unreachable)?;
         Ok(facts(image.config.unwrap_or_default()))
     }
 
@@ -68,11 +72,11 @@ impl DockerRuntime {
         let bundle = launch.spec.bundle.digest;
         let image = name_of(bundle);
         let _loading = self.images.creating.lock().await;
-        let found = match self.engine.inspect_image(&image).await {
+        let found = match self.engine.inspect_image(&image, None::<InspectImageOptions>).await {
             Err(error) if status(&error) == Some(404) => {
                 let loaded = load_bundle(&self.engine, launch).await;
                 loaded.map_err(|why| RuntimeError::Prepare { bundle, why })?;
-                self.engine.inspect_image(&image).await
+                self.engine.inspect_image(&image, None::<InspectImageOptions>).await
             }
             found => found,
         };
@@ -159,7 +163,11 @@ async fn known_layers(engine: &Docker, image: &SavedImage) -> usize {
     }
     let mut most = 0;
     for there in engine.list_images(None::<ListImagesOptions>).await.unwrap_or_default() {
-        let found = engine.inspect_image(&there.id).await.ok().and_then(|found| found.root_fs?.layers);
+        let found = engine
+            .inspect_image(&there.id, None::<InspectImageOptions>)
+            .await
+            .ok()
+            .and_then(|found| found.root_fs?.layers);
         let same = image.layers().zip(found.iter().flatten()).take_while(|(own, other)| own == other);
         most = most.max(same.count());
     }

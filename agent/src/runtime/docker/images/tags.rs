@@ -4,6 +4,7 @@ use bollard::Docker;
 use bollard::auth::DockerCredentials;
 use bollard::errors::Error as EngineError;
 use bollard::models::{DistributionInspect, ImageInspect};
+use bollard::query_parameters::InspectImageOptions;
 use pontoon_model::ImageTag;
 
 use super::image_rights::{HUB, is_ours, registry, repository};
@@ -33,7 +34,7 @@ impl DockerRuntime {
         pulls: bool,
         logins: &Logins,
     ) -> Option<ImageTag> {
-        let digest = match self.engine.inspect_image(name).await {
+        let digest = match self.engine.inspect_image(name, None::<InspectImageOptions>).await {
             Ok(image) if !pulls => Some(pulled_digest(&self.engine, &image, name, logins).await.ok().flatten()?),
             _ => self.digest_in_registry(name, logins).await.ok(),
         };

@@ -137,7 +137,7 @@ pub(in crate::runtime::docker) async fn start(
                 }
                 tokio::time::sleep(AMBIGUOUS_WAIT).await;
             }
-            started => return started,
+            started => return started.map(drop),
         }
     }
 }

@@ -365,9 +365,8 @@ impl DockerRuntime {
         let engine = self.engine.clone().with_timeout(grace + STOP_MARGIN);
         let options = StopContainerOptionsBuilder::default().t(grace.as_secs() as i32).build();
         match engine.stop_container(&self.servo_name(servo), Some(options)).await {
-            Ok(()) => Ok(()),
-            // It is not running or does not exist.
-            Err(error) if matches!(status(&error), Some(304 | 404)) => Ok(()),
+            Ok(_) => Ok(()),
+            Err(error) if status(&error) == Some(404) => Ok(()),
             Err(error) => Err(RuntimeError::Stop { servo, why: describe(&error) }),
         }
     }

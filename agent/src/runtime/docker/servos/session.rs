@@ -7,6 +7,7 @@ use bollard::container::LogOutput;
 use bollard::errors::Error as EngineError;
 use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};
 use bollard::models::ContainerInspectResponse;
+use bollard::query_parameters::InspectImageOptions;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use pontoon_model::{CollectMap, Runtime};
@@ -84,7 +85,7 @@ impl DockerRuntime {
         let entrypoint = match container.image.as_deref().filter(|_| entry.ends_servo).map(|image| (image, own)) {
             Some((_, Some(own))) => own,
             Some((image, None)) => {
-                let image = self.engine.inspect_image(image).await.map_err(unreachable)?;
+                let image = self.engine.inspect_image(image, None::<InspectImageOptions>).await.map_err(unreachable)?;
                 image.config.and_then(|config| config.entrypoint).unwrap_or_default()
             }
             None => Vec::new(),

@@ -119,7 +119,7 @@ impl Comparison<'_> {
     fn jobs(&mut self, Pair { app, now, facts, .. }: Pair<'_>) {
         let timeout = |job: &Job| job.timeout_seconds.map_or(3600, u64::from);
         // Whoever may not read the variables does not get the commands either.
-        let command = |job: &Job| Some(job.command.clone()).filter(|_| facts.variables.is_some());
+        let command = |job: &Job| facts.variables.is_some().then(|| job.command.clone());
         let meaning = |job: &Job| (job.schedule.clone(), command(job), job.timezone.clone(), timeout(job));
         for (name, job) in &app.jobs {
             let keys = ["jobs", name.as_str()];

@@ -28,7 +28,7 @@ pub(super) struct Transport {
 impl Transport {
     /// Trusts the system's authorities. An `endpoint` with HTTPS cannot redirect to plain HTTP.
     pub(super) fn to(endpoint: &reqwest::Url, credential: AwsCredential, region: &str) -> reqwest::Result<Self> {
-        let client = reqwest::Client::builder()
+        let client = pontoon_kit::tls::http_client_of_system()
             .user_agent(concat!("pontoon/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(REQUEST_TIMEOUT)

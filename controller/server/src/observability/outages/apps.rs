@@ -22,7 +22,7 @@ pub(super) fn gap_of(
     now: Timestamp,
 ) -> Gap {
     let because = |why: &Option<String>| why.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
-    let more_room = Some(join("a host", "agent", failure)).filter(|_| has_quorum);
+    let more_room = has_quorum.then(|| join("a host", "agent", failure));
     let (kind, severity, what, next_step) = match effect {
         Effect::Restarts { process } => {
             let what = format!("has no {process} servo until one has started elsewhere");

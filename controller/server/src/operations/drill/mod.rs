@@ -135,7 +135,7 @@ impl<'a> Run<'a> {
 
     /// Never returns.
     async fn probe(&self, position: usize, probe: Probe) {
-        for attempt in 0.. {
+        for attempt in 0..u32::MAX {
             let parts = match &probe.of {
                 Probed::Requests(app) => {
                     let state = self.operator.api.cluster.feed.snapshot();

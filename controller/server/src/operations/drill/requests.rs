@@ -42,8 +42,11 @@ impl Entrance {
     /// `None` unless a balancer answers there.
     pub(super) async fn at(state: &State, address: SocketAddr, apps: &[&AppName]) -> Option<Self> {
         // No secret is sent, and an app may have no certificate for its default name.
-        let mut client =
-            Client::builder().no_proxy().timeout(TIMEOUT).danger_accept_invalid_certs(true).user_agent("pontoon-drill");
+        let mut client = pontoon_kit::tls::http_client()
+            .no_proxy()
+            .timeout(TIMEOUT)
+            .tls_danger_accept_invalid_certs(true)
+            .user_agent("pontoon-drill");
         for app in apps {
             client = client.resolve(&default_host_of(state, app), SocketAddr::new(address.ip(), 0));
         }

@@ -197,7 +197,7 @@ impl Certified {
         let ca = std::fs::read(self.folder.path().join("ca.pem")).unwrap();
         let mut roots = rustls::RootCertStore::empty();
         roots.add(rustls_pki_types::CertificateDer::from_pem_slice(&ca).unwrap()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = pontoon_kit::tls::provider();
         let builder = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         builder.unwrap().with_root_certificates(roots).with_no_client_auth()
     }
@@ -255,7 +255,8 @@ async fn beside_a_certificate_of_its_own_it_has_that_of_the_cluster_for_the_inte
     let (own, of_cluster) = (Certified::new(), Certified::new());
     let served = Served::start_with(Some(Arc::new(Tls::load(own.files(), of_cluster.files()).unwrap()))).await;
     assert_eq!(of_cluster.ask(served.address, b"h2").await.0, "200 OK");
-    let trusting = reqwest::Client::builder().use_preconfigured_tls(own.client_config()).no_proxy().build().unwrap();
+    let trusting =
+        pontoon_kit::tls::http_client().tls_backend_preconfigured(own.client_config()).no_proxy().build().unwrap();
     let error = trusting.get(format!("https://{}/", served.address)).send().await.unwrap_err();
     // So its issuer is the one that this client knows.
     assert!(format!("{error:?}").contains("NotValidForName"), "{error:?}");

@@ -286,7 +286,7 @@ fn floors(rules: &AutoscaleRules, past: Option<&Past>, now: Timestamp) -> Vec<Fl
     let expected = past.filter(|past| past.is_good(this)).and_then(|past| {
         let needed = [this, next].into_iter().filter_map(|hour| past.prepare(hour)).fold(0.0, f64::max);
         let count = needed.ceil() as u32;
-        Some(Floor { count, why: format!("{count} were needed at this time in recent weeks") }).filter(|_| count > 0)
+        (count > 0).then(|| Floor { count, why: format!("{count} were needed at this time in recent weeks") })
     });
     by_time.into_iter().chain(expected).collect()
 }

@@ -60,10 +60,7 @@ pub(crate) async fn put(
         )));
     }
     template.check().map_err(ApiError::invalid)?;
-    let secret = match secret {
-        Some(secret) => Some(WithToken { secret, token: session_token }.to_text()),
-        None => None,
-    };
+    let secret = secret.map(|secret| WithToken { secret, token: session_token }.to_text());
     let place = SecretPlace::Pool { name: name.clone() };
     let settings = |secret| PoolSettings {
         template: template.clone(),

@@ -50,8 +50,8 @@ impl AuthorityClient {
             Some(pem) => private_roots(pem)?,
             None => web::system_roots().map_err(broken)?,
         };
-        let client = reqwest::Client::builder()
-            .use_preconfigured_tls(web::tls(roots).map_err(broken)?)
+        let client = pontoon_kit::tls::http_client()
+            .tls_backend_preconfigured(web::tls(roots).map_err(broken)?)
             .https_only(true)
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(REQUEST_TIMEOUT)

@@ -45,7 +45,7 @@ pub(super) struct Session {
 impl Session {
     /// Answers until BuildKit ends the session.
     pub(super) async fn serve(self, control: &Control, id: &str) -> Result<(), Failure> {
-        let (from_server, to_buildkit) = tokio::io::simplex(PART_BYTES);
+        let (to_buildkit, from_server) = tokio_util::io::simplex::new(PART_BYTES);
         let answers = ReaderStream::with_capacity(from_server, PART_BYTES).filter_map(|part| ready(part.ok()));
         let mut request = Request::new(answers.map(|data| Data { data }));
         request.metadata_mut().insert("x-docker-expose-session-uuid", id.parse()?);

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::{Error, ListResult, ObjectMeta, PutPayload, Result};
 use russh_sftp::client::error::Error as SftpError;
-use russh_sftp::protocol::{File, FileAttributes, OpenFlags, Packet, StatusCode};
+use russh_sftp::protocol::{File, FileAttributes, OpenFlags, Packet, SftpHandle, StatusCode};
 
 use super::connection::Connection;
 use super::{Sftp, refused, unavailable};
@@ -31,7 +31,7 @@ impl Sftp {
         let (connection, name) = (self.connect().await?, self.name(path));
         let (session, failed) = (&connection.session, |error| of_file(&name, error));
         let handle = session.open(&name, OpenFlags::READ, FileAttributes::empty()).await.map_err(failed)?.handle;
-        let (file, end) = (handle.as_str(), range.end);
+        let (file, end) = (&handle, range.end);
         let chunk = |from: u64| async move {
             let (length, mut bytes) = ((end - from).min(CHUNK as u64) as usize, Vec::new());
             // A server may send less than it was asked for.
@@ -121,7 +121,7 @@ impl Sftp {
 /// A file that gets its name when it is complete.
 pub(super) struct NewFile {
     connection: Arc<Connection>,
-    handle: String,
+    handle: SftpHandle,
     temporary: String,
     name: String,
 }
