@@ -31,8 +31,8 @@ pub fn agent_tests() -> Result<PathBuf> {
 
 fn beside(name: &str, build: &str) -> Result<PathBuf> {
     let test = std::env::current_exe().context("where is this test's binary?")?;
-    let profile = test.ancestors().find(|folder| folder.join("deps").is_dir()).context("no target folder")?;
-    let path = profile.join(name);
+    let tests = test.ancestors().find(|folder| folder.ends_with("build")).context("no target folder")?;
+    let path = tests.with_file_name(name);
     ensure!(path.is_file(), "{} is not built; run `{build}`", path.display());
     Ok(path)
 }
