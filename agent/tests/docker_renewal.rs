@@ -75,7 +75,7 @@ async fn an_old_image_is_renewed_while_it_is_used_and_removed_five_weeks_later()
     engine.maintain_base_images(Vec::new(), false).await.unwrap();
     engine.leave(true).await.unwrap();
 
-    assert_eq!(renewed, format!("images build --runtime {runtime} --run-only --renew\n"));
+    assert_eq!(renewed, format!("image build --runtime {runtime} --run-only --renew\n"));
     assert_eq!((is_kept, exists()), (true, false));
     assert_eq!(fs::read_to_string(&calls).unwrap(), renewed);
 }

@@ -4,7 +4,7 @@
   block:
     - name: Ask for it
       ansible.builtin.command:
-        argv: "{{ pontoon_ask_itself + ['ca', 'status', '-o', 'json'] }}"
+        argv: "{{ pontoon_ask_itself + ['ca', 'show', '-o', 'json'] }}"
         stdin: "{{ pontoon_token }}"
       register: pontoon_authority
       changed_when: false

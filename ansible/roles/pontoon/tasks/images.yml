@@ -7,7 +7,7 @@
 
 - name: Make images
   ansible.builtin.command:
-    argv: "{{ ['/usr/local/bin/pontoon', 'images', 'build'] + (['--runtime'] | product(pontoon_images) | flatten) }}"
+    argv: "{{ ['/usr/local/bin/pontoon', 'image', 'build'] + (['--runtime'] | product(pontoon_images) | flatten) }}"
   register: pontoon_images_made
   changed_when: "'making ' in pontoon_images_made.stdout"
   when: pontoon_docker.rc == 0

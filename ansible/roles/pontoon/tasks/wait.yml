@@ -4,7 +4,7 @@
     # A second controller votes only once there is a third.
     - name: Wait until it votes and is not behind
       ansible.builtin.command:
-        argv: "{{ pontoon_ask_itself + ['controllers', '-o', 'json'] }}"
+        argv: "{{ pontoon_ask_itself + ['controller', 'list', '-o', 'json'] }}"
         stdin: "{{ pontoon_token }}"
       register: pontoon_seen
       changed_when: false

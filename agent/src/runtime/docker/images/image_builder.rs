@@ -62,7 +62,7 @@ impl ImageBuilder {
         let (writer, reader) = pipe::pipe().map_err(|error| format!("cannot create a pipe: {error}"))?;
         let writer = writer.into_blocking_fd().map_err(|error| format!("cannot create a pipe: {error}"))?;
         let mut command = Command::new(path);
-        command.args(["images", "build", "--runtime", &runtime.to_string()]);
+        command.args(["image", "build", "--runtime", &runtime.to_string()]);
         command.args((needed == Needed::RunImage).then_some("--run-only")).args(option);
         // The command has a copy of the pipe's end, so it must be dropped before the reader sees the end.
         let running = async move { program::run_with_output(&mut command, writer.into(), BUILD_TIMEOUT).await };
@@ -115,10 +115,10 @@ mod tests {
         let (builder, python) = (ImageBuilder::new(Some(program)), Language::Python.into());
         let (progress, mut lines) = mpsc::channel(1);
         builder.build(&python, Needed::RunImage, Some(&progress)).await.unwrap_err();
-        assert_eq!(lines.try_recv().unwrap().text.trim(), "images build --runtime python --run-only");
+        assert_eq!(lines.try_recv().unwrap().text.trim(), "image build --runtime python --run-only");
         let why = builder.build(&python, Needed::BothImages, None).await.unwrap_err();
         assert!(why.contains("no space left"), "{why}");
-        assert_eq!(std::fs::read_to_string(folder.path().join("asked")).unwrap(), "images build --runtime python\n");
+        assert_eq!(std::fs::read_to_string(folder.path().join("asked")).unwrap(), "image build --runtime python\n");
         assert!(
             ImageBuilder::new(None)
                 .build(&python, Needed::RunImage, None)
