@@ -84,13 +84,14 @@ impl DockerRuntime {
         text: &str,
         logins: &Logins,
         job: &BuildJob,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Failure> {
         let ["FROM", name] = Vec::from_iter(text.split_whitespace().take(3))[..] else { return Ok(false) };
         // A compose file has `--pull` for that, as in Docker Compose.
         if name.contains('@') || path == Runtime::COMPOSE_DOCKERFILE {
             return Ok(false);
         }
         let Ok(image) = self.engine.inspect_image(name, None::<InspectImageOptions>).await else { return Ok(false) };
+        self.check_login(name, true, logins).await?;
         let is_in_registry = tags::pulled_digest(&self.engine, &image, name, logins).await?.is_some()
             || tags::is_in_named_registry(&self.engine, name, logins).await?;
         if !is_in_registry {

@@ -59,7 +59,12 @@ impl DockerRuntime {
 
     /// A file marks each repository for which some build had a login. Its lines are the hashes of the logins that the registry has
     /// accepted for an image, so that later builds work while it is down.
-    async fn check_login(&self, name: &str, is_here: bool, logins: &Logins) -> Result<(), Failure> {
+    pub(in crate::runtime::docker) async fn check_login(
+        &self,
+        name: &str,
+        is_here: bool,
+        logins: &Logins,
+    ) -> Result<(), Failure> {
         let (repository, login) = (repository(name), logins.for_host(registry(name)));
         if is_ours(name) {
             return Ok(());
