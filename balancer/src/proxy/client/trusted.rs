@@ -88,7 +88,7 @@ mod tests {
         let trusted = TrustedProxies(["10.0.0.0/8", "2001:db8::/32"].map(|text| text.parse().unwrap()).to_vec());
         let mut headers = HeaderMap::new();
         for (name, value) in lines {
-            headers.append(*name, value.parse().unwrap());
+            headers.append(*name, http::HeaderValue::from_bytes(value.as_bytes()).unwrap());
         }
         let client = client(&headers, &Client::new("10.0.0.1".parse().unwrap(), false), &trusted);
         (client.address.to_string(), client.secure)

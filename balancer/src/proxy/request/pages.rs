@@ -260,12 +260,10 @@ impl Page {
             }
             Self::SignIn { location, cookie } => {
                 let lines = [(LOCATION, Some(location)), (http::header::SET_COOKIE, cookie.as_ref())];
-                headers.extend(
-                    lines.into_iter().filter_map(|(name, value)| Some((name, HeaderValue::try_from(value?).ok()?))),
-                );
+                headers.extend(lines.into_iter().filter_map(|(name, value)| Some((name, header_value(value?)?))));
             }
             Self::UseHttps { location } | Self::UseDomain { location } | Self::Moved { location } => {
-                if let Ok(location) = HeaderValue::try_from(location) {
+                if let Some(location) = header_value(location) {
                     headers.insert(LOCATION, location);
                 }
             }
@@ -275,5 +273,22 @@ impl Page {
             _ => {}
         }
         response
+    }
+}
+
+/// From bytes, since a path may have raw UTF-8.
+fn header_value(text: &str) -> Option<HeaderValue> {
+    HeaderValue::from_bytes(text.as_bytes()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_keeps_a_path_that_is_not_ascii() {
+        let location = "https://a.example/größe".to_owned();
+        let response = Page::UseHttps { location: location.clone() }.into_response(None);
+        assert_eq!(response.headers()[LOCATION].as_bytes(), location.as_bytes());
     }
 }
