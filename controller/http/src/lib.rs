@@ -29,7 +29,7 @@ use self::batching::Yielding;
 pub const MAX_STREAMS: u32 = 256;
 /// Largest headers of an HTTP/2 request, in bytes. A token, a key and a path take a few hundred.
 pub const MAX_HEADERS: u32 = 16 * 1024;
-/// Read buffer of an HTTP/1.1 connection in bytes, which also limits the headers.
+/// Read buffer of an HTTP/1.1 connection in bytes. Headers are limited to twice that, since it grows by doubling.
 const MAX_READ_AHEAD: usize = 64 * 1024;
 /// For a request's headers: a client that never completes them would hold its connection for ever.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -376,7 +376,7 @@ async fn a_removal_forced_below_a_majority_stops_writes_until_a_dead_one_is_back
     let raft = cluster.consensus(leader).raft.clone();
     let begun = || {
         queue.ask(&force);
-        let voters = raft.metrics().borrow_watched().membership_config.membership().get_joint_config().len();
+        let voters = raft.metrics().borrow_watched().membership_config.membership().voter_ids().count();
         (voters == 2).then_some(())
     };
     wait_for("the removal to begin", begun).await;

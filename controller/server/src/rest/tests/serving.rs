@@ -152,7 +152,7 @@ async fn headers_that_are_too_large_are_refused() {
         assert_eq!(answer.status().as_u16(), expected, "{padding}");
     }
     assert!(served.http1("/v1/status", fits).await.starts_with("HTTP/1.1 200 "));
-    let answer = served.http1("/v1/status", 100 * 1024).await;
+    let answer = served.http1("/v1/status", 129 * 1024).await;
     assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
 }
 
