@@ -205,11 +205,7 @@ pub(crate) async fn promote(Context(api): Context<Api>, Path(name): Path<Control
     carry_out(&api, MembershipRequest::Promote { name }).await
 }
 
-pub(crate) async fn demote(
-    Context(api): Context<Api>,
-    Path(name): Path<ControllerName>,
-    _: crate::rest::extract::CaughtUp,
-) -> ApiResult<Response> {
+pub(crate) async fn demote(Context(api): Context<Api>, Path(name): Path<ControllerName>) -> ApiResult<Response> {
     let stay: Vec<ControllerId> = api
         .consensus
         .members()
