@@ -18,6 +18,6 @@ mod tests {
             |arguments: &[&str]| shell_command(&arguments.iter().map(|a| (*a).to_owned()).collect::<Vec<_>>());
         assert_eq!(command(&["ls | wc -l"]), "ls | wc -l");
         assert_eq!(command(&["python", "manage.py", "--no-input"]), "python manage.py --no-input");
-        assert_eq!(command(&["echo", "it's", "a b", "$HOME", ""]), r"echo 'it'\''s' 'a b' '$HOME' ''");
+        assert_eq!(command(&["echo", "it's", "a b", "$HOME", ""]), r#"echo "it's" 'a b' '$HOME' ''"#);
     }
 }

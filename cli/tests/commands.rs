@@ -267,24 +267,12 @@ fn a_superseded_deployment_exits_with_1() {
     let mut script = until_the_build();
     script.insert("GET /v1/apps/guestbook/builds/b4", vec![(200, build("succeeded", None, Some(7)))]);
     let superseded = deployment("failed", 0, Some("a newer deployment (d8) took its place"));
+    let superseded = superseded.replacen('{', r#"{"superseded":true,"#, 1);
     script.insert("GET /v1/apps/guestbook/deployments/d7", vec![(200, superseded)]);
     let output = Controller::start(script).pontoon(source("name = \"guestbook\"").path(), &["deploy"]);
     assert_ended(&output, 1);
     let stderr = text(&output.stderr);
     assert!(stderr.contains("v3 was superseded: a newer deployment (d8)") && !stderr.contains("failed"), "{stderr}");
-}
-
-#[test]
-fn a_compose_file_for_a_controller_without_projects_creates_no_app() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("compose.yaml"), "name: shop\nservices:\n  web:\n    build: .\n").unwrap();
-    fs::write(folder.path().join("Dockerfile"), "FROM scratch\nARG TOKEN\n").unwrap();
-    let (asked, unknown) = ("GET /v1/projects/shop/env", error("not_found", "there is nothing at this path"));
-    let controller = Controller::start([(asked, vec![(404, unknown)])].into());
-    let output = controller.pontoon(folder.path(), &["deploy", "compose.yaml"]);
-    assert_ended(&output, 1);
-    assert!(text(&output.stderr).contains("too old for compose files"), "{}", text(&output.stderr));
-    assert_eq!(controller.requests(), [asked]);
 }
 
 #[test]
@@ -555,15 +543,4 @@ fn dev_checks_the_app_before_it_starts_anything() {
         assert!(text(&output.stderr).contains(part), "{}", text(&output.stderr));
         assert!(!folder.path().join("data").exists());
     }
-}
-
-/// The scripted controller ignores the query, as released ones ignore the filter.
-#[test]
-fn logs_are_filtered_even_if_the_controller_sends_all_lines() {
-    let lines = log("web.s1", &[("GET /cart", false), ("GET /", false)]) + &log("web.s2", &[("POST /cart", false)]);
-    let controller = Controller::start(BTreeMap::from([("GET /v1/apps/guestbook/logs", vec![(200, lines)])]));
-    let folder = tempfile::tempdir().unwrap();
-    let output = controller.pontoon(folder.path(), &["logs", "--app", "guestbook", "--grep", "CART", "--servo", "s1"]);
-    assert_ended(&output, 0);
-    assert_eq!(text(&output.stdout), "web.s1 | GET /cart\n");
 }

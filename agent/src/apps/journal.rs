@@ -185,7 +185,7 @@ mod tests {
                 generation: 7,
                 servos: Vec::new(),
                 builds: Vec::new(),
-                level: 0,
+                level: pontoon_model::OLDEST_LEVEL,
             });
         };
         journal.change(change).unwrap();
@@ -205,12 +205,11 @@ mod tests {
     fn an_assignment_is_stored_at_its_level_and_keeps_its_instructions() {
         let volumes = [("/data".into(), VolumeMount { folder: "shop/data.1".into(), must_exist: true })].into();
         let servos = vec![ServoSpec { volumes, ..crate::testing::spec(1) }];
-        for (level, version) in [(0, 1), (5, 5)] {
-            let assignment = Some(Assignment { level, ..crate::testing::assignment(servos.clone()) });
-            let memory = Memory { assignment, ..Memory::default() };
-            let bytes = encode(memory.clone()).unwrap();
-            assert_eq!((Envelope::read(&bytes).unwrap().0.version, decode(&bytes)), (version, Ok(memory)));
-        }
+        let assignment = Assignment { level: pontoon_model::OLDEST_LEVEL, ..crate::testing::assignment(servos) };
+        let memory = Memory { assignment: Some(assignment), ..Memory::default() };
+        let bytes = encode(memory.clone()).unwrap();
+        assert!(u32::from(Envelope::read(&bytes).unwrap().0.version) <= pontoon_model::OLDEST_LEVEL);
+        assert_eq!(decode(&bytes), Ok(memory));
     }
 
     #[test]
@@ -281,6 +280,8 @@ mod tests {
     fn golden_bytes_of_a_journal() {
         let folder = tempfile::tempdir().unwrap();
         let mut memory = filled(folder.path()).memory().clone();
+        // The first layout, which has no level.
+        memory.assignment.as_mut().unwrap().level = 0;
         memory.ports.release(ServoId(1), Timestamp(5));
         memory.ports.adopt(ServoId(2), 20_002);
         let outcome = BuildOutcome::Failed { reason: "why".into(), last_lines: vec!["boom".into()] };

@@ -54,7 +54,6 @@ struct Shared {
 #[derive(Debug)]
 pub(crate) struct Successor {
     channel: Channel,
-    /// Whether it can also take the sockets of TCP ports.
     _permit: OwnedSemaphorePermit,
 }
 

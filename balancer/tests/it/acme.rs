@@ -158,7 +158,6 @@ async fn a_controller_that_sends_challenges_is_told_when_they_can_be_answered() 
     let mut controller = Controller::start(&authority).await;
     let fixture = Fixture::with_controllers(authority, vec![controller.address]).await;
     let mut session = controller.session().await;
-    assert!(session.says_only_acks(2).await, "an older controller could not read it");
     session.send(BalancerDirective::Edge(EdgeTable { version: RouteVersion(4), entries: Vec::new() })).await;
     assert_eq!(session.edge_applied().await, RouteVersion(4));
     let changed = vec![Arc::new(challenge("a.example", ChallengeKind::Http01, "one"))];

@@ -257,7 +257,7 @@ async fn a_failed_handover_changes_nothing() {
     // The new process dies at each stage: after connecting, after receiving the sockets, and after it was told to
     // serve.
     let socket = fixture.folder.path().join("data/handover.sock");
-    let take = pontoon_model::wire::seal(804, 1, &(0_u32, "b1")).unwrap();
+    let take = pontoon_model::wire::seal(804, 1, &(5_u32, "b1")).unwrap();
     let prepared = pontoon_model::wire::seal(804, 1, &1_u32).unwrap();
     for messages in [&[][..], &[&take], &[&take, &prepared]] {
         let mut stream = UnixStream::connect(&socket).await.unwrap();

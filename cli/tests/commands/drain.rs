@@ -14,7 +14,8 @@ const LOST: (&str, u32) = ("lost", 1);
 fn controller(states: &[(&str, u32)], volume_host: &str) -> Controller {
     let hosts = |(state, servos): &(&str, u32)| {
         let host = json!({
-            "name": "pi", "site": "home", "state": state, "runtime": "docker", "memory": 1, "memory_used": 1, "cpu": 1, "servos": servos
+            "name": "pi", "site": "home", "state": state, "runtime": "docker", "memory": 1, "memory_used": 1, "cpu": 1,
+            "servos": servos, "limits_enforced": true,
         });
         (200, json!([host]).to_string())
     };

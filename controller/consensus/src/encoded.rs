@@ -79,11 +79,11 @@ mod tests {
         let command = ChangeLabels { app: "a".parse().unwrap(), set: Default::default(), unset: vec!["x".into()] };
         let stamped = KeyedCommand { key: IdempotencyKey::born(3, 4), command: command.into() };
         let encoded = Encoded::new(&stamped).unwrap();
-        assert_eq!((encoded.key(), encoded.level()), (stamped.key, stamped.command.level()));
+        assert_eq!((encoded.key(), encoded.level()), (stamped.key, pontoon_model::OLDEST_LEVEL));
         let other = encoded.restamped(IdempotencyKey::born(5, 6));
         let read = KeyedCommand::decode(other.bytes()).unwrap();
         assert_eq!((read.key, read.command), (IdempotencyKey::born(5, 6), stamped.command));
-        assert_eq!(Encoded::check(other.bytes().clone()).unwrap().level(), 2);
+        assert_eq!(Encoded::check(other.bytes().clone()).unwrap().level(), encoded.level());
         assert!(Encoded::check(Bytes::from_static(b"short")).is_err());
     }
 }

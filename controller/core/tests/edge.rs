@@ -138,7 +138,6 @@ fn a_restored_cluster_has_an_edge_version_that_balancers_accept() {
     world.apply(add("shop", "a.example")).unwrap();
     let anew = world.state.clone().into_next_epoch(None, world.now);
     assert_eq!(anew.edge().version(), anew.route_version());
-    assert_eq!(pontoon_core::State::default().into_next_epoch(None, world.now).edge().version(), RouteVersion(0));
 }
 
 #[test]

@@ -128,14 +128,12 @@ fn a_provider_that_is_sold_out_is_asked_for_as_long_as_it_takes() {
 }
 
 #[test]
-fn later_options_are_checked_and_wait_for_all_controllers() {
+fn the_size_of_a_disk_is_checked() {
     let disk = |world: &mut World, size: &str| {
         put_pool(world, |template| template.options = [("disk".into(), size.into())].into())
     };
     let mut world = World::new();
-    (2..=4).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
-    refused(disk(&mut world, "30"), RejectedKind::Invalid, "feature level 5");
-    world.apply(RaiseFeatureLevel { to: 5 }).unwrap();
+    (2..=7).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
     refused(disk(&mut world, "30G"), RejectedKind::Invalid, "a size in GiB");
     disk(&mut world, "30").unwrap();
 }

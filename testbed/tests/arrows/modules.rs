@@ -49,9 +49,11 @@ const CORE: &[&[&str]] = &[
     &["level", "outcome", "state", "rules", "placement", "planner"],
     // The features.
     &["access", "accounts", "machines", "traffic", "apps", "scaling", "data", "builds", "projects", "git_sync"],
-    &["observability", "trash", "migration", "operations"],
+    &["observability", "trash"],
+    &["migration::commands", "migration::ids", "migration::operations", "migration::trash", "migration::undo"],
+    &["migration", "operations"],
     // What joins them.
-    &["command", "entry", "revision", "apply", "plan", "what_if", "view", "check"],
+    &["command", "migration::quotas", "entry", "revision", "apply", "plan", "what_if", "view", "check"],
 ];
 
 /// The modules of `shared/api`, lowest first.

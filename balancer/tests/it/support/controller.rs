@@ -135,17 +135,6 @@ impl Session {
         .await
     }
 
-    /// Whether the next `messages` messages acknowledge no edge table.
-    pub async fn says_only_acks(&mut self, messages: usize) -> bool {
-        for _ in 0..messages {
-            let next = within("a sign of life", self.incoming.next()).await.expect("the session goes on").unwrap();
-            if !matches!(next, BalancerMessage::Ack(_)) {
-                return false;
-            }
-        }
-        true
-    }
-
     /// Waits until the balancer closes the session.
     pub async fn ended(mut self) {
         within("the session's end", async { while let Some(Ok(_)) = self.incoming.next().await {} }).await;

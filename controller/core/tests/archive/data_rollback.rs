@@ -174,7 +174,7 @@ fn a_migration_is_not_undone_twice() {
 
 #[test]
 fn a_hotfix_stops_the_rollback() {
-    for (turns, level) in (0..6).flat_map(|turns| [(turns, 6), (turns, level::NEWEST)]) {
+    for (turns, level) in (0..6).flat_map(|turns| [(turns, level::OLDEST), (turns, level::NEWEST)]) {
         let mut world = shop_at(level);
         deploy(&mut world, "bad");
         let id = start_rollback(&mut world);

@@ -197,21 +197,6 @@ fn services_are_updated_after_those_that_they_need() {
 }
 
 #[test]
-fn at_the_released_level_an_update_stops_and_reverts_in_the_released_format() {
-    let mut world = with_app(crate::archive::hosts_at(6), true);
-    let id = start(&mut world);
-    assert!(matches!(run_to_end(&mut world, id, MOVED).stop, Some(Stop::Failed { cause: Cause::Other, .. })));
-    let id = run_to_deploy(&mut world);
-    crash_new_servo(&mut world);
-    assert_eq!(
-        run_to_end(&mut world, id, "sha256:new").left.unwrap(),
-        "wiki continues with its previous image and the data of snapshot 1. The newer files are set aside; see \
-         `pontoon volume show --app wiki`"
-    );
-    assert_eq!(world.state.copies_of(&app()).unwrap().snapshots_made, 1);
-}
-
-#[test]
 fn the_writes_of_an_app_that_is_unlinked_during_the_update_stay() {
     let mut world = project(&[("wiki", "web", &[])]);
     let before = world.state.volumes_of(&app()).unwrap().folder("data");

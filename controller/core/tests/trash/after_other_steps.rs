@@ -51,11 +51,10 @@ fn a_project_gets_nothing_of_a_namesake_even_in_the_same_millisecond_or_across_a
         });
         world.apply(Undelete::new(first)).unwrap();
         let seen = |world: &World| [ours, theirs].map(|id| world.state.project_of_deletion(world.state.deletion(id)?));
-        assert_eq!(seen(&world), [Some(name("client")), None]);
-        assert!(world.state.returning(theirs).is_err());
         if level < 7 {
             world.apply(RaiseFeatureLevel { to: 7 }).unwrap();
         }
+        assert!(world.state.returning(theirs).is_err());
         assert_eq!(seen(&world), [Some(name("client")), None]);
         refused(world.apply(Undelete::new(theirs)), RejectedKind::Conflict, &format!("trash restore {second}"));
         assert_eq!(undelete(&mut world, ours), "");

@@ -17,7 +17,7 @@ use super::fake_balancer::hello;
 use super::nodes::{Cluster, until};
 use crate::nodes::{create_app, from_json, parsed};
 
-/// A session of a balancer that supports the edge table and nothing else.
+/// A session of a balancer that follows the edge table.
 struct Session {
     _outbox: mpsc::Sender<BalancerMessage>,
     inbound: Streaming<BalancerDirective>,
@@ -64,8 +64,7 @@ impl Session {
                 delta.removed.iter().for_each(|key| drop(self.entries.remove(key)));
                 self.entries.extend(of(&delta.changed));
             }
-            BalancerDirective::Table(_) | BalancerDirective::Delta(_) => {}
-            other => panic!("unsupported: {other:?}"),
+            _ => {}
         }
         directive
     }

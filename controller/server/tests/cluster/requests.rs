@@ -35,14 +35,14 @@ impl Session {
         Self { outbox, inbound: opened.into_inner() }
     }
 
-    /// The next directive that is no table.
+    /// The next directive about a tail.
     async fn next(&mut self) -> BalancerDirective {
         loop {
             let bound = std::time::Duration::from_secs(20);
             let directive = tokio::time::timeout(bound, self.inbound.message()).await.expect("a directive");
             match directive.unwrap().expect("the session goes on") {
-                BalancerDirective::Table(_) | BalancerDirective::Delta(_) => {}
-                directive => return directive,
+                tail @ (BalancerDirective::TailWanted { .. } | BalancerDirective::TailUnwanted { .. }) => return tail,
+                _ => {}
             }
         }
     }

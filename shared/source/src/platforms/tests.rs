@@ -454,12 +454,15 @@ fn hooks_and_assets_are_on_for_new_apps_and_a_choice_for_the_others() {
             ("pontoon.toml", manifest),
         ]
     };
-    let steps = |detected: &Detected| format!("{:?} {}", detected.settings.build_env, detected.notes.len());
-    let all = r#"{"PONTOON_ASSETS": "1", "PONTOON_HOOKS": "1", "PONTOON_NODE": "22"} 0"#;
+    let steps = |detected: &Detected| {
+        let node = detected.plan.variables().remove("PONTOON_NODE");
+        format!("{:?} {node:?} {}", detected.settings.build_env, detected.notes.len())
+    };
+    let all = r#"{"PONTOON_HOOKS": "1"} Some("22") 0"#;
     assert_eq!(steps(&plan(&source(""))), all);
-    assert_eq!(steps(&plan(&source("build = { hooks = false, assets = false }"))), "{} 0");
+    assert_eq!(steps(&plan(&source("build = { hooks = false, assets = false }"))), "{} None 0");
     let old = |manifest| steps(&plan_with(&source(manifest), &deployed_before("python")).unwrap());
-    assert_eq!((old("").as_str(), old("build = { hooks = true, assets = true }").as_str()), ("{} 2", all));
+    assert_eq!((old("").as_str(), old("build = { hooks = true, assets = true }").as_str()), ("{} None 2", all));
 
     let refused = |files: Files| plan_with(files, &History::default()).unwrap_err();
     assert!(
