@@ -49,9 +49,9 @@ const CORE: &[&[&str]] = &[
     &["level", "outcome", "state", "rules", "placement", "planner"],
     // The features.
     &["access", "accounts", "machines", "traffic", "apps", "scaling", "data", "builds", "projects", "git_sync"],
-    &["observability", "trash"],
+    &["observability", "trash", "migration"],
     &["migration::commands", "migration::ids", "migration::operations", "migration::trash", "migration::undo"],
-    &["migration", "operations"],
+    &["operations"],
     // What joins them.
     &["command", "migration::quotas", "entry", "revision", "apply", "plan", "what_if", "view", "check"],
 ];
