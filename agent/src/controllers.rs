@@ -102,7 +102,7 @@ impl Controllers {
         opened.map_err(|error| format!("cannot connect to {address}: {error}"))
     }
 
-    /// Which of these apps have been deleted. Controllers of earlier versions cannot say.
+    /// Which of these apps have been deleted.
     pub(crate) async fn deleted_apps(&self, apps: BTreeSet<AppName>) -> Result<BTreeSet<AppName>, String> {
         let address = self.list.current();
         let mut client = self.client(address)?;

@@ -115,8 +115,8 @@ fn explain_tls(url: &str, failure: &TlsFailure) -> String {
     match failure {
         TlsFailure::UnknownAuthority | TlsFailure::NotTheAuthority { .. } => format!(
             "the certificate of {url} is not signed by an authority known here. Either another cluster answers there, or the cluster's \
-             authority was rotated (`pontoon ca rotate`) more than five times since the last command, or more than once with \
-             controllers of an older version. If the address is right, ask an admin for the fingerprint in `pontoon ca show`, and log in \
+             authority was rotated (`pontoon ca rotate`) more than five times since the last command. \
+             If the address is right, ask an admin for the fingerprint in `pontoon ca show`, and log in \
              again with `pontoon login {url} --fingerprint SHA256`"
         ),
         TlsFailure::Ended => format!("the certificate of {url} has expired, by this machine's clock: {clock}"),

@@ -9,7 +9,7 @@ use pontoon_proto::services::PeersClient;
 use pontoon_proto::{MembershipReply, MembershipRequest};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
-use tonic::{Code, Request};
+use tonic::Request;
 
 use super::hint;
 use super::retry::{Reply, ask_until_done};
@@ -84,9 +84,6 @@ async fn send(mut client: PeersClient<Link>, mut request: Request<MembershipRequ
         Ok(reply) => {
             let leader = hint::leader(reply.metadata());
             Ok((reply.into_inner(), leader))
-        }
-        Err(status) if status.code() == Code::Unimplemented => {
-            Err("its version of Pontoon is older and cannot change the membership; upgrade it".to_owned())
         }
         Err(status) => Err(status.message().to_owned()),
     }

@@ -8,7 +8,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftLogStorage;
 use pontoon_model::{ControllerId, Digest};
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::super::layout::encode_entry;
 use super::super::log_store::LogStore;
@@ -80,11 +80,7 @@ impl Comparer {
 
     /// Returns whether the result is final.
     async fn compare_once(&self, id: u64, peer: &Peer) -> Result<bool, Status> {
-        let answer = match self.ask(id, peer, None).await {
-            // Version 1.0 or earlier.
-            Err(status) if status.code() == Code::Unimplemented => LogsCompared::default(),
-            answer => answer?,
-        };
+        let answer = self.ask(id, peer, None).await?;
         if answer.has_yours == Some(false) || self.has_committed(answer.committed).await? == Some(false) {
             tracing::error!(
                 other = %peer.name,

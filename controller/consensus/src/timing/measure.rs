@@ -9,10 +9,9 @@ use futures_util::future::join_all;
 use pontoon_core::command::SetTiming;
 use pontoon_core::{KeyedCommand, State};
 use pontoon_model::{ChosenTiming, ControllerId};
-use pontoon_proto::{DescribeRequest, MeasureRequest, MeasuredReply};
+use pontoon_proto::{MeasureRequest, MeasuredReply};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-use tonic::Code;
 
 use super::super::batcher::Batcher;
 use super::super::config::Timing;
@@ -229,16 +228,8 @@ impl TimingTask {
     async fn ask(&self, peer: &Peer) -> Option<(Duration, Duration)> {
         let (mut client, from) = (peer.client(), self.id);
         let begun = Instant::now();
-        match timeout(REQUEST_TIMEOUT, client.measure(MeasureRequest { from })).await.ok()? {
-            Ok(reply) => Some((begun.elapsed(), Duration::from_micros(reply.into_inner().flush_us))),
-            // An older version does not support `measure`: then the disk is unknown, but the round trip is not.
-            Err(status) if status.code() == Code::Unimplemented => {
-                let begun = Instant::now();
-                timeout(REQUEST_TIMEOUT, client.describe(DescribeRequest { from })).await.ok()?.ok()?;
-                Some((begun.elapsed(), Duration::ZERO))
-            }
-            Err(_) => None,
-        }
+        let reply = timeout(REQUEST_TIMEOUT, client.measure(MeasureRequest { from })).await.ok()?.ok()?;
+        Some((begun.elapsed(), Duration::from_micros(reply.into_inner().flush_us)))
     }
 
     async fn choose(&self, chooser: &mut Chooser, measured: &Measured) -> Result<(), String> {

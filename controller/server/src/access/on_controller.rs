@@ -22,8 +22,6 @@ pub enum LocalError {
     Key(#[from] pontoon_kit::PkiError),
     #[error(transparent)]
     Controller(#[from] ControllerError),
-    #[error("the running controller is older than this program; restart it, then run this again")]
-    TooOld,
     #[error("{0}")]
     Refused(String),
     #[error(
@@ -42,7 +40,6 @@ pub(crate) async fn call<T>(
     let channel = rpc::channel(address, Role::Controller, &credentials).map_err(ControllerError::from)?;
     let why = match timeout(REQUEST_TIMEOUT, request(PeersClient::new(channel))).await {
         Ok(Ok(reply)) => return Ok(reply.into_inner()),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => return Err(LocalError::TooOld),
         Ok(Err(status)) if status.code() == Code::NotFound => {
             return Err(LocalError::Refused(status.message().to_owned()));
         }

@@ -105,8 +105,7 @@ impl Admission {
         }
     }
 
-    /// Two voters stop when either fails, so it stays a learner until [`super::voters::VoterKeeper`] finds a third. An earlier version
-    /// could not say that it waits.
+    /// Two voters stop when either fails, so it stays a learner until [`super::voters::VoterKeeper`] finds a third.
     fn would_be_second_voter(&self, learner: &Inspected) -> bool {
         learner.wants_vote && !self.consensus.peers().others().iter().any(Peer::is_voter)
     }

@@ -159,7 +159,6 @@ pub struct DataRollback {
     pub shared_with: usize,
     /// None if nothing was changed.
     pub operation: Option<pontoon_model::OperationId>,
-    /// Missing in the responses of version 1.0.
     #[serde(default)]
     pub undoes: Option<Migration>,
     /// The release that is live now.

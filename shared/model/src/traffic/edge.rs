@@ -29,7 +29,10 @@ pub enum EdgeEntry {
         route: String,
     },
     /// The traffic settings of an app. Apps without an entry have the defaults.
-    App { app: AppName, traffic: Traffic },
+    App {
+        app: AppName,
+        traffic: Traffic,
+    },
     /// A certificate to serve for its names.
     Certificate(Certificate),
     /// The keys of cookies and TLS session tickets, newest first. The first creates them, all of them verify.
@@ -62,9 +65,7 @@ pub enum EdgeEntry {
         #[legacy_json]
         access: Access,
     },
-    /// Only for balancers of level 5.
     Dashboard(crate::accounts::DashboardEntry),
-    /// Only for balancers of level 6.
     Zone(crate::Zone),
     /// Plain HTTP is redirected for names with a certificate. Only for balancers of level 8.
     Https {
