@@ -133,7 +133,8 @@ impl World {
             ensure!(self.log_of_controller(first)?.contains("does not start, and has changed no data"));
             Ok(())
         })?;
-        lab.downgrade(first, Role::Controller)?;
+        lab.stop_role(first, Role::Controller)?;
+        lab.start_downgraded(first, Role::Controller)?;
         self.until_all_connected()?;
         self.check(version.level).context("after going back")?;
 

@@ -270,6 +270,12 @@ impl Lab {
         self.start_role(site, role)
     }
 
+    /// The same with the [`Installed`] binary.
+    pub fn start_downgraded(&self, site: Site, role: Role) -> Result<()> {
+        self.install(site, role, "/opt/pontoon")?;
+        self.start_role(site, role)
+    }
+
     fn install(&self, site: Site, role: Role, binary: &str) -> Result<()> {
         self.machines.on(site, &format!("ln -sf {binary} {}", binary_of(role))).map(drop)
     }
