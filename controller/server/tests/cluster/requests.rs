@@ -40,9 +40,9 @@ impl Session {
         loop {
             let bound = std::time::Duration::from_secs(20);
             let directive = tokio::time::timeout(bound, self.inbound.message()).await.expect("a directive");
-            match directive.unwrap().expect("the session goes on") {
-                tail @ (BalancerDirective::TailWanted { .. } | BalancerDirective::TailUnwanted { .. }) => return tail,
-                _ => {}
+            let directive = directive.unwrap().expect("the session goes on");
+            if matches!(directive, BalancerDirective::TailWanted { .. } | BalancerDirective::TailUnwanted { .. }) {
+                return directive;
             }
         }
     }
