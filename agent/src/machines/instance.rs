@@ -40,8 +40,9 @@ impl Instance {
     pub(crate) fn advice(&self, host: &HostName) -> String {
         format!(
             "this machine is a clone of host {host}: another machine with the same name and key was running, so this one is refused \
-             and runs no servos. To add it as a new host, delete the agent's data folder and run `pontoon agent join`. To move the \
-             host here, stop the agent on both machines and copy the data folder again. To use the volumes as they are here, switch \
+             and runs no servos. To add it as a new host, delete the agent's data folder with its copy of the \
+             volumes, and run `pontoon agent join`. To move the host here, stop the agent on both machines and copy \
+             the data folder again. To use the volumes as they are here, switch \
              the other machine off and delete {}",
             self.marker.display()
         )

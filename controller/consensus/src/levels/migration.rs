@@ -54,6 +54,11 @@ impl Levels {
         self.blockers.migration.refused.store(Some(machine.into()));
     }
 
+    /// Why the cluster accepts no change yet, if it still has the data of an older version.
+    pub fn pending_migration(&self) -> Option<String> {
+        is_due(self.feed.look(State::feature_level)).then(|| self.blockers.migration.explain())
+    }
+
     /// Fails if this controller has data of an older version, and a member still runs such a version.
     pub async fn check_older_members(&self) -> Result<(), String> {
         if !is_due(self.feed.look(State::feature_level)) {

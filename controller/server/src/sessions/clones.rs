@@ -68,6 +68,10 @@ impl AgentsService {
             return Ok(());
         }
         let mut state = self.newest_state().await?;
+        // No host can become suspect before that, so one that has rebooted would look like a clone.
+        if let Some(why) = self.levels.pending_migration() {
+            return Err(Status::unavailable(why));
+        }
         let (started, term, mut feed) = (Instant::now(), self.leadership.borrow().term, self.feed.clone());
         let verdict = |state: &pontoon_core::State| {
             state.host(newcomer.host).map_or(Verdict::Admit, |host| newcomer.verdict(host, started.elapsed()))
@@ -90,10 +94,14 @@ impl AgentsService {
     }
 
     /// Records the clone for `status`. Agents recognize the refusal by its code.
-    async fn refuse(&self, Newcomer { host, address, .. }: &Newcomer<'_>) -> Status {
+    async fn refuse(&self, Newcomer { host, address, is_known_clone, .. }: &Newcomer<'_>) -> Status {
         let noting = self.proposer.propose(NoteClone { host: (*host).clone(), address: *address }.into());
         if !matches!(timeout(SESSION_TIMEOUT, noting).await, Ok(Ok(_))) {
             tracing::warn!(%host, "cannot record the clone of this host; retrying when it connects again");
+            // A cluster that cannot record this could not have recorded that the host is silent.
+            if !is_known_clone {
+                return Status::unavailable("the cluster accepts no change, so it cannot tell a reboot from a clone");
+            }
         }
         Status::already_exists(format!("this machine is a clone: another one with the same key runs as host {host}"))
     }
