@@ -488,7 +488,7 @@ fn wrong(why: &str) -> String {
     format!("pontoon.toml cannot be used: {why}")
 }
 
-/// Parses a number of seconds, or a text such as `60s`, `2m` or `1h`.
+/// Parses a number of seconds, or a text such as `60s`, `2m` or `1h30m`.
 fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
     struct Seconds;
     impl Visitor<'_> for Seconds {
@@ -504,11 +504,9 @@ fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration
         }
 
         fn visit_str<E: de::Error>(self, text: &str) -> Result<Self::Value, E> {
-            let units = [('h', 60 * 60), ('m', 60), ('s', 1)];
-            let with_unit = units.iter().find_map(|(unit, factor)| Some((text.strip_suffix(*unit)?, *factor)));
-            let (digits, factor) = with_unit.unwrap_or((text, 1));
-            let number: u32 = digits.parse().map_err(|_| E::invalid_value(de::Unexpected::Str(text), &self))?;
-            Ok(Some(Duration::from_secs(u64::from(number) * factor)))
+            let time = text.parse().map(Duration::from_secs).or_else(|_| humantime::parse_duration(text));
+            let is_usable = |time: &Duration| time.subsec_nanos() == 0 && u32::try_from(time.as_secs()).is_ok();
+            time.ok().filter(is_usable).map(Some).ok_or_else(|| E::invalid_value(de::Unexpected::Str(text), &self))
         }
     }
     deserializer.deserialize_any(Seconds)
@@ -517,6 +515,13 @@ fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_is_written_as_on_the_command_line_or_in_seconds() {
+        let parsed = |text: &str| seconds(serde_json::Value::from(text)).ok().flatten().map(|time| time.as_secs());
+        assert_eq!(["90", "90s", "1m30s", "1.5m"].map(parsed), [Some(90); 4]);
+        assert_eq!(["", "-1s", "500ms", "soon", "1000y"].map(parsed), [None; 5]);
+    }
 
     #[test]
     fn everything_can_be_said() {
@@ -587,7 +592,7 @@ mod tests {
             ("[health]\ntype = \"grpc\"", "grpc"),
             ("[health]\ntype = \"tcp\"\npath = \"/\"", "only checks that a connection opens"),
             ("[deploy]\nrelease = \" \"", "[deploy] release is empty"),
-            ("[deploy]\nrelease_timeout = \"2d\"", "2d"),
+            ("[deploy]\nrelease_timeout = \"2x\"", "2x"),
             ("[deploy]\nrelease_timeout = \"61m\"", "60m"),
             ("[deploy]\nwatch = \"16m\"", "15m"),
             ("[deploy]\ndrain = \"25h\"", "24h"),
