@@ -18,6 +18,8 @@ use super::{dry_run, which_app};
 use crate::client::Client;
 use crate::{operation, output};
 
+const UPGRADE_FIRST: &str = "cannot set up the app; if the cluster is older, run `pontoon upgrade` first";
+
 /// The plan that the user has agreed to. `None` if the app has been built before, or lacks nothing.
 pub(super) async fn agree(
     client: &Client,
@@ -154,6 +156,7 @@ pub(crate) async fn unasked(
             };
             return Ok(vec![format!("warning: {app} is deployed without {needs}: {error}")]);
         }
+        Err(error) if error.code() == Some(ErrorCode::NotFound) => return Err(error).context(UPGRADE_FIRST),
         Err(error) => return Err(error.into()),
     }
     let mut lines = report(&request);
@@ -165,6 +168,7 @@ pub(crate) async fn unasked(
 
 pub(super) async fn send(client: &Client, request: &SetUpApp) -> anyhow::Result<AppSetUp> {
     match client.send(call::set_up_app(request)).await {
+        Err(error) if error.code() == Some(ErrorCode::NotFound) => Err(error).context(UPGRADE_FIRST),
         Err(error) if error.code().is_some() && !request.databases.is_empty() => {
             Err(error).context("cannot carry out the plan; --no-database leaves its databases out")
         }
