@@ -21,6 +21,11 @@ use pontoon_testbed::{Load, binary, skip, until};
 
 const ECHO: &str = "testbed/tests/nat/app";
 const JOURNAL_PACE: Duration = Duration::from_millis(100);
+/// To its agent, the machine has rebooted.
+const NEW_BOOT_ID: &str =
+    "cat /proc/sys/kernel/random/uuid >/run/id; mount --bind /run/id /proc/sys/kernel/random/boot_id";
+/// Longer than a controller takes to refuse a clone.
+const CLONE_VERDICT: Duration = Duration::from_secs(22);
 
 #[derive(Clone, Copy)]
 struct Version {
@@ -147,7 +152,15 @@ impl World {
             ensure!(refusal.contains(&format!("host {last} runs a Pontoon older than")), "{refusal}");
             Ok(())
         })?;
-        ensure!(lab.json(&["status"])?["feature_level"] == version.level);
+        lab.run(&["upgrade", "--finalize"])?.failed(1)?;
+        lab.machines.on(second, NEW_BOOT_ID)?;
+        lab.signal(second, Role::Agent, Signal::SIGKILL)?;
+        std::thread::sleep(CLONE_VERDICT);
+        let status = lab.json(&["status"])?;
+        ensure!(
+            status["feature_level"] == version.level && status.to_string().contains("migration_pending"),
+            "{status}"
+        );
 
         lab.upgrade(last, Role::Agent)?;
         [first, second].into_iter().try_for_each(|site| lab.signal(site, Role::Controller, Signal::SIGKILL))?;

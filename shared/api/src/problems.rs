@@ -42,6 +42,7 @@ pub enum Severity {
 #[serde(rename_all = "snake_case")]
 pub enum ProblemKind {
     NoLeader,
+    MigrationPending,
     EvenVoters,
     ControllerDown,
     ControllerDiskLow,

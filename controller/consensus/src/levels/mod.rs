@@ -106,6 +106,9 @@ impl Levels {
     /// a higher level than the cluster has, and another does not.
     pub fn raise_now(&self) -> BoxFuture<'_, Result<u64, ProposeError>> {
         Box::pin(async move {
+            if let Some(reason) = self.pending_migration() {
+                return Err(ProposeError::NeedsLevel { reason });
+            }
             let (now, index) = self.feed.look(|state| (state.feature_level(), state.index()));
             let support = self.support(now).await;
             if support.highest <= now {

@@ -20,7 +20,7 @@ use crate::builds::image_updates;
 use crate::data::volumes;
 use crate::machines::controllers;
 use crate::machines::network::Graph;
-use crate::machines::problems::controllers::{ThisController, no_leader, spare_voters};
+use crate::machines::problems::controllers::{ThisController, migration_pending, no_leader, spare_voters};
 use crate::peers::requests_all;
 use crate::rest::Api;
 use crate::rest::caller::Caller;
@@ -105,6 +105,7 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
     let voters: Vec<_> =
         members.iter().filter(|member| controllers::votes(member)).map(|member| &member.name).collect();
     let mut problems = Vec::from_iter(leader.is_none().then(|| no_leader(&voters)));
+    problems.extend(api.consensus.levels().pending_migration().map(migration_pending));
     let now = api.cluster.feed.now();
     if caller.can_read_all() {
         let this = ThisController {

@@ -31,6 +31,7 @@ fn remedy(problem: &Problem) -> Markup {
             ui::offer(Endpoint::CreateJoinToken, "/hosts#add-a-machine", "Add a machine")
         }
         NoLeader
+        | MigrationPending
         | ControllerDown
         | ControllerDiskLow
         | ControllerLagging

@@ -65,6 +65,10 @@ pub(crate) fn no_leader(voters: &[&ControllerName]) -> Problem {
     })
 }
 
+pub(crate) fn migration_pending(why: String) -> Problem {
+    Problem::new(Critical, Kind::MigrationPending, Problem::CLUSTER, format!("nothing can be changed: {why}"))
+}
+
 pub(crate) fn all(rows: &[Controller], this: &ThisController) -> Vec<Problem> {
     let mut problems = of_members(rows);
     problems.extend(this.diverged.iter().map(|other| diverged(this.name, other)));
