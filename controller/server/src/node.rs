@@ -577,6 +577,8 @@ impl Parts {
             runtimes,
             proposer: self.consensus.proposer(),
             levels: self.consensus.levels().clone(),
+            id: self.consensus.id(),
+            peers: self.consensus.peers(),
             leadership: leadership.clone(),
             directory: self.directory.clone(),
             connected: self.connected.clone(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
-use pontoon_consensus::{Health, Leadership, Levels, Proposer, Reads, StateFeed};
+use pontoon_consensus::{Health, Leadership, Levels, Peers, Proposer, Reads, StateFeed};
 use pontoon_core::view::{self, internal_names};
 use pontoon_core::{KeyedCommand, State, command, level};
 use pontoon_kit::{CancellationToken, Peer, Role, next_tick, rpc};
@@ -53,6 +53,8 @@ pub struct AgentsService {
     pub runtimes: RuntimesFeed,
     pub proposer: Proposer,
     pub levels: Levels,
+    pub id: pontoon_model::ControllerId,
+    pub peers: Peers,
     pub leadership: watch::Receiver<Leadership>,
     pub health: Health,
     pub directory: AgentDirectory,

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use pontoon_core::command::NoteClone;
-use pontoon_model::{Digest, Host, HostName, HostState, Incarnation};
+use pontoon_model::{Digest, Host, HostName, HostState, Incarnation, MachineRole};
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 
@@ -87,10 +87,19 @@ impl AgentsService {
                 _ if now.term != term || now.leader.is_none() => {
                     return Err(Status::unavailable("the leader has changed"));
                 }
-                Verdict::Refuse => return Err(self.refuse(newcomer).await),
+                Verdict::Refuse if self.has_session(newcomer.host).await => return Err(self.refuse(newcomer).await),
+                // An overloaded leader forgives silence, so being up does not prove that another agent runs.
+                Verdict::Refuse => return Err(Status::unavailable("the leader has not seen the host's restart yet")),
                 Verdict::Wait => state = timeout(POLL, feed.changed()).await.unwrap_or(state),
             }
         }
+    }
+
+    /// Whether an agent of this host is connected to any controller. A newcomer does not count before it is admitted.
+    async fn has_session(&self, host: &HostName) -> bool {
+        let others = crate::peers::connected_all(self.id, &self.peers.others()).await;
+        let mut machines = others.into_iter().chain([self.connected.list()]).flat_map(|reply| reply.machines);
+        machines.any(|machine| machine.role == MachineRole::Agent && machine.name == host.as_str())
     }
 
     /// Records the clone for `status`. Agents recognize the refusal by its code.

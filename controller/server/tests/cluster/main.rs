@@ -1,6 +1,7 @@
 //! Tests with real controllers on loopback, and with agents and balancers that speak the protocol but run nothing.
 
 mod blobs;
+mod clones;
 mod edge;
 mod fake_agent;
 mod fake_balancer;
