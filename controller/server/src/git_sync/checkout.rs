@@ -205,7 +205,8 @@ fn is_outage(stderr: &str) -> bool {
 
 /// Git and SSH have no error codes. They run without a locale, so their words are English.
 fn explained(stderr: &str) -> String {
-    const NO_ACCESS: &str = "it does not exist, or needs a valid token; check the URL and the access token (`pontoon git connect --token-stdin`)";
+    const NO_ACCESS: &str = "it does not exist, or needs a valid token; check the URL and the access token \
+                             (`pontoon git connect --token-stdin`, or the variable GIT_TOKEN for a webhook)";
     const KNOWN: [(&str, &str); 12] = [
         ("ssh: not found", "a controller has no SSH client; install openssh-client on all of them"),
         (
