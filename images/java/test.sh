@@ -21,7 +21,7 @@ XML
 test_java() {
     local -x PONTOON_START=bin/web PONTOON_COMPILE='mvn --batch-mode -DskipTests --settings settings.xml package'
     local runtime offline
-    runtime_with java-21 libmaven-{compiler,jar,resources,war}-plugin-java libsurefire-java
+    runtime_with java-25 libmaven-{compiler,jar,resources,war}-plugin-java libsurefire-java
     offline=$runtime
 
     source_with settings.xml "$(settings)" target/classes/stale 'from an earlier build'
@@ -29,7 +29,7 @@ test_java() {
     build "$offline" "$source"
     output_has 'bin/web starts target/java-hello-1.0.jar'
     [ ! -e "$tree/target/classes/stale" ] || fail "a file of an earlier build ships"
-    serve java-21 bin/web
+    serve java-25 bin/web
     expect_status /up 200
     expect_status /nothing 404
     curl -s "$base/" | grep -q 'release v7' || fail "java-hello does not say its release"
@@ -40,8 +40,8 @@ test_java() {
     cp "$tree/target/java-hello-1.0.jar" "$work/hello.jar"
     source_with README 'Comes built.'
     cp "$work/hello.jar" "$source"
-    PONTOON_COMPILE= build java-21 "$source"
-    serve java-21 bin/web
+    PONTOON_COMPILE= build java-25 "$source"
+    serve java-25 bin/web
     expect_status /up 200
     pass "java: a JAR that comes built"
 
@@ -51,7 +51,7 @@ test_java() {
             <version>1</version><packaging>war</packaging></project>'
     build "$offline" "$source"
     output_has 'Converting target/old-1.war from javax.* to jakarta.*'
-    serve java-21 bin/web
+    serve java-25 bin/web
     [ "$(curl -s "$base/")" = page ] || fail "the page of the WAR answers: $(curl -s "$base/")"
     stops_well 143
     pass "java: a WAR for an old Tomcat"
