@@ -98,6 +98,8 @@ impl Https {
         params.distinguished_name.push(DnType::CommonName, "apps of pontoon dev");
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        // Strict verifiers such as Python's require it.
+        params.use_authority_key_identifier_extension = true;
         set_validity(&mut params, LIFE);
         let key = KeyPair::generate()?;
         let own = params.signed_by(&key, &self.issuer)?.pem();

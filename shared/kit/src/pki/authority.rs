@@ -76,6 +76,7 @@ impl Authority {
         // Later authorities, which are cross-signed, count as intermediates.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(MOST_CROSSED as u8));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        params.use_authority_key_identifier_extension = true;
         set_validity(&mut params, AUTHORITY_LIFE);
         params
     }
@@ -145,6 +146,8 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.serial_number = Some(SerialNumber::from_slice(&rand::random::<[u8; 16]>()));
+        // Strict verifiers such as Python's require it.
+        params.use_authority_key_identifier_extension = true;
         set_validity(&mut params, life);
         let certificate = params.signed_by(key, &self.issuer()?).map_err(|source| issue_error(role, id, source))?.pem();
         Ok(certificate + self.crossed.as_deref().unwrap_or_default())

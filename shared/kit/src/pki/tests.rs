@@ -121,3 +121,17 @@ fn hashes_read_back_and_others_do_not() {
         assert!(bad.parse::<Fingerprint>().is_err(), "{bad}");
     }
 }
+
+/// As Python's clients check by default, from 3.13 on.
+#[test]
+fn certificates_pass_strict_verification_also_after_a_rotation() {
+    let (folder, first) = (tempfile::tempdir().unwrap(), Authority::create().unwrap());
+    std::fs::write(folder.path().join("ca.pem"), first.certificate()).unwrap();
+    for signer in [&first, &first.successor().unwrap()] {
+        let chain = signer.issue(Role::Controller, "a").unwrap().certificate;
+        std::fs::write(folder.path().join("chain.pem"), chain).unwrap();
+        let arguments = "verify -x509_strict -CAfile ca.pem -untrusted chain.pem chain.pem".split(' ');
+        let verified = std::process::Command::new("openssl").args(arguments).current_dir(&folder).output().unwrap();
+        assert!(verified.status.success(), "{verified:?}");
+    }
+}
