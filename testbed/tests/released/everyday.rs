@@ -35,6 +35,7 @@ fn data_of_0_2() -> Result<()> {
     let stored = Stored { commit: "1291371d", folder: "/tmp/pontoon-released", port: 15_000, runtime: "docker" };
     on(&stored, |cluster| {
         apps_and_data(cluster)?;
+        cluster.all(&[&set_target(cluster), "backup create"])?;
         cluster.all(&["project create new"])?;
         cluster.all(&["db failover db-standby --yes"])?;
         has_orders(cluster, "db-standby")?;
@@ -48,6 +49,7 @@ fn data_of_0_3() -> Result<()> {
     let stored = Stored { commit: "83b32897", folder: "/tmp/pontoon-83b32897", port: 14_000, runtime: "docker" };
     on(&stored, |cluster| {
         apps_and_data(cluster)?;
+        cluster.all(&[&set_target(cluster), "backup create"])?;
         projects(cluster)?;
         cluster.all(&[SET_WINDOW])?;
         databases(cluster)
@@ -59,6 +61,7 @@ fn data_of_1_0() -> Result<()> {
     let stored = Stored { commit: "9fcff054", folder: "/tmp/pontoon-9fcff054", port: 14_000, runtime: "docker" };
     on(&stored, |cluster| {
         apps_and_data(cluster)?;
+        cluster.all(&[&set_target(cluster), "backup create"])?;
         projects(cluster)?;
         databases(cluster)?;
         cluster.all(&[
@@ -78,6 +81,9 @@ fn data_of_1_1() -> Result<()> {
     let stored = Stored { commit: "a4ae9b20", folder: "/tmp/pontoon-a4ae9b20", port: 14_000, runtime: "docker" };
     on(&stored, |cluster| {
         apps_and_data(cluster)?;
+        // The files of `forgetful` are in no volume yet, so the target is set but cannot have everything.
+        cluster.waits(&set_target(cluster))?;
+        cluster.all(&["backup create"])?;
         projects(cluster)?;
         databases(cluster)?;
         cluster.all(&[
@@ -90,7 +96,8 @@ fn data_of_1_1() -> Result<()> {
         cluster.waits("volume adopt --app forgetful")?;
         // It was set aside more than 48 hours ago.
         cluster.finalize()?;
-        cluster.until_prints("exec --app forgetful 'ls uploads'", "notes")
+        cluster.until_prints("exec --app forgetful 'ls uploads'", "notes")?;
+        cluster.all(&["volume adopt --app forgetful", &set_target(cluster)])
     })
 }
 
@@ -138,10 +145,12 @@ fn apps_and_data(cluster: &Upgraded) -> Result<()> {
         "db backup cache",
         "db restore cache --yes",
         "db attach db --app notes",
-        &format!("backup set {}/target --every 12h", cluster.folder.display()),
-        "backup create",
     ])?;
     cluster.until_prints("db connect cache -- get colour", "teal")
+}
+
+fn set_target(cluster: &Upgraded) -> String {
+    format!("backup set {}/target --every 12h", cluster.folder.display())
 }
 
 fn deploy_compose_file(cluster: &Upgraded) -> Result<()> {
