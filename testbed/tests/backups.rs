@@ -74,10 +74,13 @@ fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
         let to = to.to_str().context("path")?;
         run(&cluster, &store, passphrase, &["backup", "restore", from, "--data-dir", to])
     };
+    let releases = cluster.json(&["release", "list", "--app", APP])?;
+    let bundle = releases[0]["bundle"].as_str().context("a bundle")?;
+    let has_bundle = |place| folder.path().join(format!("{place}/data/blobs/{}/{bundle}", &bundle[..2])).exists();
     let (code, said) = restore("wrong", "s3://backups/home", "another passphrase")?;
     ensure!(code == 1 && said.contains("the passphrase is wrong"), "{code}: {said}");
     let (code, said) = restore("bucket", "s3://backups/home", passphrase)?;
-    ensure!(code == 0 && said.contains("with 1 app,") && said.contains("2 bundles here"), "{code}: {said}");
+    ensure!(code == 0 && said.contains("with 1 app,") && has_bundle("bucket"), "{code}: {said}");
 
     // Another target gets the same passphrase.
     let disk = folder.path().join("disk");
@@ -98,13 +101,13 @@ fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
     let anew = cluster.json(&["backup", "set", disk])?;
     let renewed = anew["passphrase"].as_str().filter(|new| *new != passphrase).context("a new passphrase")?;
     let (code, said) = restore("renewed", disk, renewed)?;
-    ensure!(code == 0 && said.contains("2 bundles here"), "{code}: {said}");
+    ensure!(code == 0 && has_bundle("renewed"), "{code}: {said}");
 
     // As version 1.1 has left them.
     cluster.run(&["backup", "off", "--force"])?.ok()?;
     former.iter().try_for_each(|(content, path)| fs::write(path, content))?;
     let (code, said) = restore("without-builds", disk, renewed)?;
-    ensure!(code == 0 && said.contains("with 1 app,") && !said.contains("2 bundles here"), "{code}: {said}");
+    ensure!(code == 0 && said.contains("with 1 app,") && !has_bundle("without-builds"), "{code}: {said}");
     Ok(())
 }
 
