@@ -211,8 +211,9 @@ impl Step<'_> {
         let standby = self.standby().await?;
         let is_attached = standby.has_primary || standby.receiver.is_some();
         if is_attached && detaching.began.elapsed() > RECEIVER_EXIT {
+            // A receiver that waits for the primary to catch up does not exit, and that is when a rewind is due.
             self.server.stop(Shutdown::Immediate).await?;
-            return Ok((Role::Unknown, Duration::ZERO));
+            return self.start_detaching(detaching.must_rewind).await;
         }
         let is_at_end = standby.is_waiting && !is_attached;
         match detaching.waiting.filter(|(lsn, _)| *lsn == standby.replayed && !is_attached) {
