@@ -119,7 +119,6 @@ impl Fixture {
             peers: peers.clone(),
         };
         pontoon_kit::spawn(keeper.run(shutdown.clone()));
-        let connected = ConnectedMachines::default();
         let api = Api::new(ApiParts {
             network: Network::new(name.clone(), &credentials, shutdown.clone()).0,
             name,
@@ -127,7 +126,7 @@ impl Fixture {
             uses: TokenUses::default(),
             failures: Failures::default().into(),
             audit: AuditLog::open(folder.path(), "a".parse().unwrap()).unwrap(),
-            cluster: Cluster::new(&consensus, sealing, connected.clone()),
+            cluster: Cluster::new(&consensus, sealing, ConnectedMachines::default()),
             leadership: consensus.leadership(),
             members: Members {
                 own: config_name,
@@ -144,7 +143,6 @@ impl Fixture {
             store,
             logs: Logs::new(AgentDirectory::default(), peers.clone()),
             terminals: Terminals::new(AgentDirectory::default(), peers.clone()),
-            connected,
             requests: RequestStats::default(),
             usage: UsageReports::default(),
             history: History::new(folder.path()),

@@ -678,7 +678,6 @@ impl Parts {
             network: self.network.clone(),
             failures: Failures::default().into(),
             audit: self.audit.clone(),
-            connected: self.connected.clone(),
             requests: self.requests.clone(),
             usage: self.usage.clone(),
             history: self.history.clone(),

@@ -13,7 +13,6 @@ use pontoon_proto::RequestsRow;
 
 use super::convert;
 use super::network::Graph;
-use crate::peers::connected_all;
 use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::error::ApiResult;
@@ -47,9 +46,8 @@ async fn connected(api: &Api) -> BTreeSet<String> {
 
 /// The same, with what they have said.
 pub(crate) async fn sessions(api: &Api) -> Vec<pontoon_proto::ConnectedMachine> {
-    let others = connected_all(api.consensus.id(), &api.members.peers.others()).await;
-    let machines = others.into_iter().chain([api.connected.list()]).flat_map(|reply| reply.machines);
-    machines.filter(|machine| machine.role == MachineRole::Balancer).collect()
+    let machines = api.cluster.connected_machines().await;
+    machines.into_iter().filter(|machine| machine.role == MachineRole::Balancer).collect()
 }
 
 pub(crate) async fn routes(

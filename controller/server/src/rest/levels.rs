@@ -11,7 +11,6 @@ use tokio::time::timeout;
 
 use super::Cluster;
 use super::error::{ApiError, ApiResult};
-use crate::peers::connected_all;
 
 /// How long to wait for the feature level. A new cluster raises it within seconds.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(8);
@@ -45,7 +44,6 @@ impl Cluster {
 
     /// The agents and balancers of all controllers that answer.
     pub(crate) async fn connected_machines(&self) -> Vec<ConnectedMachine> {
-        let of_others = connected_all(self.own, &self.peers.others()).await;
-        of_others.into_iter().chain([self.connected.list()]).flat_map(|reply| reply.machines).collect()
+        self.connected.in_cluster(self.own, &self.peers).await
     }
 }

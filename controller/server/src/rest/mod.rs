@@ -50,7 +50,7 @@ use crate::network::Network;
 use crate::sessions::empty_databases::EmptyDatabases;
 use crate::sessions::requests::RequestStats;
 use crate::sessions::usage::UsageReports;
-use crate::sessions::{ConnectedMachines, Heartbeats, Logs, Tails, Terminals, Tunnels};
+use crate::sessions::{Heartbeats, Logs, Tails, Terminals, Tunnels};
 use token_uses::TokenUses;
 
 pub use auth::TokenHash;
@@ -127,9 +127,7 @@ pub struct ApiParts {
     pub terminals: Terminals,
     pub tunnels: Tunnels,
     pub network: Network,
-    /// The agents and balancers that are connected here.
-    pub connected: ConnectedMachines,
-    /// The request counts that those balancers report.
+    /// The request counts that the balancers connected here report.
     pub requests: RequestStats,
     /// What the hosts of those agents use.
     pub usage: UsageReports,

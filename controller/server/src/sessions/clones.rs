@@ -97,9 +97,8 @@ impl AgentsService {
 
     /// Whether an agent of this host is connected to any controller. A newcomer does not count before it is admitted.
     async fn has_session(&self, host: &HostName) -> bool {
-        let others = crate::peers::connected_all(self.id, &self.peers.others()).await;
-        let mut machines = others.into_iter().chain([self.connected.list()]).flat_map(|reply| reply.machines);
-        machines.any(|machine| machine.role == MachineRole::Agent && machine.name == host.as_str())
+        let machines = self.connected.in_cluster(self.id, &self.peers).await;
+        machines.iter().any(|machine| machine.role == MachineRole::Agent && machine.name == host.as_str())
     }
 
     /// Records the clone for `status`. Agents recognize the refusal by its code.

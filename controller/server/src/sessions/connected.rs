@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use pontoon_model::MachineRole;
+use pontoon_consensus::Peers;
+use pontoon_model::{ControllerId, MachineRole};
 use pontoon_proto::{ConnectedMachine, ConnectedReply};
+
+use crate::peers::connected_all;
 
 /// Longest version string that is accepted, in bytes.
 const MAX_VERSION: usize = 64;
@@ -35,6 +38,12 @@ impl ConnectedMachines {
         if let Some(session) = self.lock().get_mut(&(MachineRole::Balancer, balancer.to_owned())) {
             session.dns_problem = problem;
         }
+    }
+
+    /// These, and those of the other controllers that answer.
+    pub(crate) async fn in_cluster(&self, own: ControllerId, peers: &Peers) -> Vec<ConnectedMachine> {
+        let of_others = connected_all(own, &peers.others()).await;
+        of_others.into_iter().chain([self.list()]).flat_map(|reply| reply.machines).collect()
     }
 
     pub(crate) fn list(&self) -> ConnectedReply {
