@@ -205,11 +205,12 @@ mod tests {
     fn an_assignment_is_stored_at_its_level_and_keeps_its_instructions() {
         let volumes = [("/data".into(), VolumeMount { folder: "shop/data.1".into(), must_exist: true })].into();
         let servos = vec![ServoSpec { volumes, ..crate::testing::spec(1) }];
-        let assignment = Assignment { level: pontoon_model::OLDEST_LEVEL, ..crate::testing::assignment(servos) };
-        let memory = Memory { assignment: Some(assignment), ..Memory::default() };
-        let bytes = encode(memory.clone()).unwrap();
-        assert!(u32::from(Envelope::read(&bytes).unwrap().0.version) <= pontoon_model::OLDEST_LEVEL);
-        assert_eq!(decode(&bytes), Ok(memory));
+        for (level, version) in [(5, 5), (pontoon_model::OLDEST_LEVEL, 5)] {
+            let assignment = Some(Assignment { level, ..crate::testing::assignment(servos.clone()) });
+            let memory = Memory { assignment, ..Memory::default() };
+            let bytes = encode(memory.clone()).unwrap();
+            assert_eq!((Envelope::read(&bytes).unwrap().0.version, decode(&bytes)), (version, Ok(memory)));
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ from pathlib import Path
 from jsonschema import Draft7Validator
 
 WRONG = {
-    "app": ["[helth]", "health.timeout = 'a while'", "env.KEY = { generate = 'octal' }", "scale.web = { cuont = 2 }"],
+    "app": ["[helth]", "health.timeout = '5 min'", "env.KEY = { generate = 'octal' }", "scale.web = { cuont = 2 }"],
     "project": ["apps.a.domans = []", "apps.a.http.compres = true", "apps.a.attach = ['db']", "databases.db = {}"],
 }
 

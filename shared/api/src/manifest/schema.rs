@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 #[serde(untagged)]
 pub(super) enum Time {
     Seconds(u32),
-    Text(#[schemars(regex(pattern = "^[0-9][0-9a-z. ]*$"))] String),
+    Text(#[schemars(regex(pattern = r"^([0-9]+|([0-9]+(\.[0-9]+)?[dhms])+)$"))] String),
 }
 
 #[derive(JsonSchema)]
