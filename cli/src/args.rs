@@ -58,7 +58,7 @@ impl From<Switch> for bool {
 /// Parses a duration of whole seconds, such as `90s`, `1h30m` or `2w`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let time = humantime::parse_duration(text).ok().filter(|time| time.subsec_nanos() == 0);
-    time.ok_or_else(|| format!("{text:?} is not a duration; write whole seconds or more with a unit, as in 90s or 30d"))
+    time.ok_or_else(|| format!("{text:?} is not a duration in whole seconds with a unit; write 90s, 1h30m or 30d"))
 }
 
 /// Parses the domain below which apps get their default host names.

@@ -18,7 +18,7 @@ use super::{dry_run, which_app};
 use crate::client::Client;
 use crate::{operation, output};
 
-const UPGRADE_FIRST: &str = "cannot set up the app; if the cluster is older, run `pontoon upgrade` first";
+const UPGRADE_FIRST: &str = "cannot set up the app; if the cluster runs 1.1, run `pontoon upgrade` first";
 
 /// The plan that the user has agreed to. `None` if the app has been built before, or lacks nothing.
 pub(super) async fn agree(

@@ -69,7 +69,7 @@ pub(super) fn download_error(error: DownloadError) -> ApiError {
 fn refusal(status: u64, message: &Value) -> ApiError {
     let said = message.as_str().map(|text| format!(" ({})", shortened(text, 300))).unwrap_or_default();
     let (code, advice) = match status {
-        401 | 404 => (ErrorCode::BadSource, "; a private repository needs its access token for this"),
+        401 | 404 => (ErrorCode::BadSource, "; a private repository needs --token-stdin, or GIT_TOKEN for a webhook"),
         408 | 429 | 500 | 502..=504 => (ErrorCode::Unavailable, ""),
         _ => (ErrorCode::BadSource, ""),
     };
@@ -100,7 +100,7 @@ mod tests {
             json!({ "objects": [{ "oid": Digest::of(b"a"), "error": { "code": code, "message": "No" } }] }).to_string()
         };
         for (status, body, end, is_transient) in [
-            (401, said("Credentials needed"), "needs its access token for this", false),
+            (401, said("Credentials needed"), "needs --token-stdin, or GIT_TOKEN for a webhook", false),
             (403, said("Over its data quota"), "answers 403 (Over its data quota)", false),
             (429, said("Slow down"), "answers 429 (Slow down)", true),
             (502, "<html>".into(), "answers 502", true),

@@ -68,7 +68,7 @@ impl AgentsService {
             return Ok(());
         }
         let mut state = self.newest_state().await?;
-        // No host can become suspect before that, so one that has rebooted would look like a clone.
+        // No host can become suspect before the migration, so one that has rebooted would look like a clone.
         if let Some(why) = self.levels.pending_migration() {
             return Err(Status::unavailable(why));
         }
@@ -89,7 +89,9 @@ impl AgentsService {
                 }
                 Verdict::Refuse if self.has_session(newcomer.host).await => return Err(self.refuse(newcomer).await),
                 // An overloaded leader forgives silence, so being up does not prove that another agent runs.
-                Verdict::Refuse => return Err(Status::unavailable("the leader has not seen the host's restart yet")),
+                Verdict::Refuse => {
+                    return Err(Status::unavailable("the leader is slow to notice the reboot; retrying"));
+                }
                 Verdict::Wait => state = timeout(POLL, feed.changed()).await.unwrap_or(state),
             }
         }
@@ -108,7 +110,7 @@ impl AgentsService {
             tracing::warn!(%host, "cannot record the clone of this host; retrying when it connects again");
             // A cluster that cannot record this could not have recorded that the host is silent.
             if !is_known_clone {
-                return Status::unavailable("the cluster accepts no change, so it cannot tell a reboot from a clone");
+                return Status::unavailable("the cluster cannot store changes now; see `pontoon status`");
             }
         }
         Status::already_exists(format!("this machine is a clone: another one with the same key runs as host {host}"))
