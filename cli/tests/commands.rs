@@ -5,6 +5,7 @@ mod domain;
 mod drain;
 mod dry_run;
 mod mcp;
+mod one_offs;
 mod support_bundle;
 
 use std::collections::BTreeMap;

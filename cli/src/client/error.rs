@@ -62,6 +62,14 @@ pub enum ClientError {
         /// From the controller.
         message: String,
     },
+    /// A one-off cannot start until the app's files have moved into volumes.
+    #[error("{message}")]
+    Adopting {
+        /// Those that the call has found outside volumes.
+        paths: Vec<String>,
+        /// From the controller.
+        message: String,
+    },
     /// The response is not from a Pontoon controller.
     #[error("{url} answered {status} to {what}, which is not a response of a Pontoon controller: {hint}")]
     Foreign { url: String, status: u16, what: String, hint: &'static str },
@@ -146,6 +154,7 @@ impl ClientError {
         match self {
             Self::Refused { code, .. } => Some(*code),
             Self::Unavailable { .. } => Some(ErrorCode::Unavailable),
+            Self::Adopting { .. } => Some(ErrorCode::Conflict),
             _ => None,
         }
     }
@@ -169,7 +178,7 @@ impl ClientError {
 
     /// Whether it is the response of a controller.
     pub(super) fn is_response(&self) -> bool {
-        matches!(self, Self::Unavailable { .. } | Self::Refused { .. })
+        matches!(self, Self::Unavailable { .. } | Self::Refused { .. } | Self::Adopting { .. })
     }
 
     /// Whether retries with the same controller are useless, but another one may answer.
@@ -207,6 +216,9 @@ impl ClientError {
                 },
             };
         };
+        if let Some(paths) = error.adopting {
+            return Self::Adopting { paths, message: error.message };
+        }
         match error.code {
             ErrorCode::Unavailable | ErrorCode::Busy => Self::Unavailable { message: error.message },
             code => Self::Refused { code, message: error.message },

@@ -78,7 +78,7 @@ impl Fixture {
         Self::start_with(Some(state)).await
     }
 
-    async fn start_with(state: Option<State>) -> Self {
+    pub(crate) async fn start_with(state: Option<State>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let identity = Authority::create().unwrap().issue(Role::Controller, "a").unwrap();
         let (id, name): (_, ControllerName) = (ControllerId(1), "a".parse().unwrap());

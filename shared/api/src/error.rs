@@ -14,6 +14,10 @@ pub struct ErrorDetail {
     pub code: ErrorCode,
     /// What happened, why, and what to do next.
     pub message: String,
+    /// Only in the `conflict` of a one-off that must wait until the app's files have moved into volumes: send the
+    /// request again, with a new `Idempotency-Key`. It has the paths that this request has found outside volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adopting: Option<Vec<String>>,
 }
 
 /// The kind of an error. Each has one HTTP status.

@@ -8,6 +8,7 @@ use pontoon_api::call;
 use pontoon_kit::clock;
 use pontoon_model::ProcessName;
 
+use super::one_off;
 use crate::args::{AppArg, parse_duration};
 use crate::output::{self, age, table};
 use crate::session::{Session, app_of};
@@ -68,8 +69,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Run { job, app } => {
             let app = app_of(&app)?;
-            let servo = session.client.send(call::run_job(&app, &job)).await?;
-            servo.note.iter().for_each(|note| output::note(note));
+            let servo = one_off::start(&session.client, &app, || call::run_job(&app, &job)).await?;
             let message = format!("{job} runs in servo {}; `pontoon logs --app {app}` shows its output", servo.id);
             Ok(output::print(session.format, &servo, |_| message)?)
         }

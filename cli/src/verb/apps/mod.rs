@@ -7,6 +7,7 @@ pub(crate) mod env;
 pub(crate) mod exec;
 mod finding;
 mod label;
+mod one_off;
 mod ps;
 mod restart;
 pub(crate) mod run;

@@ -11,6 +11,7 @@ use pontoon_api::{LogLine, RunOneOff, Servo, call};
 use pontoon_model::{AppName, ServoId};
 use tokio::time::timeout;
 
+use super::one_off;
 use super::terminal::{self, Entry, Streams};
 use crate::args::{AppArg, Format};
 use crate::client::{Client, ClientError};
@@ -93,10 +94,8 @@ pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
     Ok(u8::try_from(exit.code).unwrap_or(1))
 }
 
-async fn start(client: &Client, app: &AppName, run: &RunOneOff) -> Result<Servo, ClientError> {
-    let servo = client.send(call::run_one_off(app, run)).await?;
-    servo.note.iter().for_each(|note| output::note(note));
-    Ok(servo)
+async fn start(client: &Client, app: &AppName, run: &RunOneOff) -> anyhow::Result<Servo> {
+    one_off::start(client, app, || call::run_one_off(app, run)).await
 }
 
 /// Runs a command in a one-off, with other streams than those of this process. Returns its exit code.

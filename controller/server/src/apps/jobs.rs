@@ -8,8 +8,8 @@ use pontoon_api::states::RunState;
 use pontoon_core::{Reply, State, command};
 use pontoon_model::{self as model, AppName, JobRun, ProcessName};
 
-use super::convert;
 use super::servos::{MAX_COMMAND, command_line_for, find_servo};
+use super::{convert, one_off_files};
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -101,9 +101,8 @@ pub(crate) async fn run(
     if cluster.feed.look(|state| state.running(&app, &job).is_some() && !key.is_answered(state)) {
         return Err(still_runs());
     }
-    let note = super::one_off_files::adopt(&api, key, &app).await;
-    let run = command::RunJob { app: app.clone(), job: job.clone(), planned: cluster.feed.now() };
-    let (reply, index) = cluster.propose(key, run).await?;
+    let run = || command::RunJob { app: app.clone(), job: job.clone(), planned: cluster.feed.now() }.into();
+    let one_off_files::Started { reply, index, note } = one_off_files::start(&api, key, &app, run).await?;
     let Reply::Servo(servo) = reply else {
         return Err(still_runs());
     };

@@ -115,12 +115,11 @@ pub(crate) async fn run(
         }
         false => body.command,
     };
-    let note = if body.release.is_none() { one_off_files::adopt(&api, key, &app).await } else { None };
-    let run: Command = match body.release {
-        Some(release) => command::RunInRelease { app: app.clone(), release, command }.into(),
-        None => command::RunOneOff { app: app.clone(), command }.into(),
+    let run = || match body.release {
+        Some(release) => Command::from(command::RunInRelease { app: app.clone(), release, command: command.clone() }),
+        None => command::RunOneOff { app: app.clone(), command: command.clone() }.into(),
     };
-    let (reply, index) = cluster.propose(key, run).await?;
+    let one_off_files::Started { reply, index, note } = one_off_files::start(&api, key, &app, run).await?;
     let Reply::Servo(servo) = reply else {
         return Err(ApiError::invalid("this Idempotency-Key was used for another request"));
     };

@@ -1,5 +1,6 @@
 //! Tests apps and their labels.
 
+mod one_offs;
 mod side_release;
 
 use http::Method;

@@ -55,7 +55,7 @@ impl Cluster {
     }
 
     /// The index that a read must see if it begins now.
-    pub(super) async fn read_index(&self) -> Result<u64, ReadError> {
+    pub(crate) async fn read_index(&self) -> Result<u64, ReadError> {
         if self.is_dry_run() { Ok(self.feed.look(State::index)) } else { self.reads.index().await }
     }
 }

@@ -24,7 +24,13 @@ pub(crate) type ApiResult<T> = Result<T, ApiError>;
 
 impl ApiError {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self(ErrorDetail { code, message: message.into() })
+        Self(ErrorDetail { code, message: message.into(), adopting: None })
+    }
+
+    /// See [`ErrorDetail::adopting`].
+    pub(crate) fn adopting(mut self, paths: Vec<String>) -> Self {
+        self.0.adopting = Some(paths);
+        self
     }
 
     /// The same error, attributed to a part of the request.

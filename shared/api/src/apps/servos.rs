@@ -1,6 +1,6 @@
 //! Servos, and commands that run in them.
 
-use pontoon_model::{AppName, HostName, MemoryBytes, ProcessName, ReleaseNumber, ServoId, SiteName};
+use pontoon_model::{AppName, HostName, MemoryBytes, ProcessName, ReleaseNumber, ServoId, SiteName, list_paths};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,25 @@ pub struct RunOneOff {
 /// Part of the error that says that servos are plain processes, which have no terminal sessions. Clients may then run the
 /// command without one. It is no [`ErrorCode`](crate::error::ErrorCode), because a client of 1.1 cannot read a new one.
 pub const WITHOUT_TERMINALS: &str = "without terminals";
+
+/// The note of a one-off that has started after an attempt to adopt `paths`.
+pub fn adoption_note(app: &AppName, paths: &[String], is_adopted: impl Fn(&String) -> bool) -> Option<String> {
+    let (kept, left): (Vec<_>, Vec<_>) = paths.iter().partition(|path| is_adopted(path));
+    if !left.is_empty() {
+        return Some(format!(
+            "warning: this command does not see {}, and the app will not see what it writes there. `pontoon finding \
+             list --app {app}` says how to keep those files",
+            list_paths(left)
+        ));
+    }
+    (!kept.is_empty()).then(|| {
+        format!(
+            "{app} was restarted with {} in a volume, so that commands can use its files; see `pontoon volume show \
+             --app {app}`",
+            list_paths(kept)
+        )
+    })
+}
 
 /// The first message of a terminal session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
