@@ -487,6 +487,23 @@ fn usage_errors_exit_with_2_and_a_hint() {
 }
 
 #[test]
+fn a_command_is_suggested_only_for_a_typo() {
+    let folder = tempfile::tempdir().unwrap();
+    for (args, suggested) in [
+        (["controller", "demote"], None),
+        (["token", "revoke"], None),
+        (["controller", "remvoe"], Some("'remove'")),
+        (["deployments", "list"], Some("'deployment'")),
+    ] {
+        let output = pontoon(folder.path(), &args, None);
+        assert_ended(&output, 2);
+        let stderr = text(&output.stderr);
+        let tip = stderr.lines().find(|line| line.contains("tip:"));
+        assert_eq!(tip.and_then(|tip| tip.rsplit(' ').next()), suggested, "{stderr}");
+    }
+}
+
+#[test]
 fn an_invalid_url_is_a_usage_error_but_a_refused_request_is_not() {
     let answer = (400, error("invalid", "that is not possible"));
     let controller = Controller::start(BTreeMap::from([("PUT /v1/apps/x/scale", vec![answer])]));

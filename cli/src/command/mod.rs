@@ -5,6 +5,7 @@ mod help;
 mod schema;
 #[cfg(all(test, feature = "server"))]
 mod tests;
+mod typos;
 
 use std::sync::LazyLock;
 
@@ -96,7 +97,7 @@ pub(crate) fn run() -> anyhow::Result<u8> {
         Cli::command().help_template(help::all()).print_help()?;
         return Ok(0);
     }
-    Cli::parse().run()
+    Cli::try_parse().unwrap_or_else(|error| typos::without_guesses(error).exit()).run()
 }
 
 impl Cli {
