@@ -49,6 +49,11 @@ fn still_runs(machine: &str) -> String {
 }
 
 impl Levels {
+    /// Whether a cluster at this level still has the data of an older version.
+    pub fn awaits_migration(level: u32) -> bool {
+        is_due(level)
+    }
+
     /// For an agent or balancer whose session was refused for its version.
     pub fn note_older_machine(&self, machine: String) {
         self.blockers.migration.refused.store(Some(machine.into()));

@@ -133,7 +133,8 @@ fn warnings(state: &State, controllers: &[Controller]) -> Vec<String> {
         }
     }
     let newest = controllers.iter().filter_map(|row| row.feature_level).max().unwrap_or(state.feature_level());
-    if newest > state.feature_level() {
+    // Before a migration, neither time nor a command raises the level.
+    if newest > state.feature_level() && !pontoon_consensus::Levels::awaits_migration(state.feature_level()) {
         let behind = |row: &&Controller| row.feature_level.is_none_or(|level| level < newest);
         let names: Vec<&str> = controllers.iter().filter(behind).map(|row| row.name.as_str()).collect();
         let stays = format!("the feature level is {} and not {newest}: it", state.feature_level());
@@ -201,6 +202,15 @@ mod tests {
             let message = upgrade(&State::default(), rows, &BTreeMap::new()).obstacles;
             assert!(message.len() == 1 && message[0].contains(part), "{part}: {message:?}");
         }
+    }
+
+    #[test]
+    fn finalizing_is_not_advised_while_a_migration_waits() {
+        let mut rows = three();
+        rows.iter_mut().for_each(|row| row.feature_level = Some(level::NEWEST));
+        let warnings = |level| upgrade(&State::default().at_level(level), rows.clone(), &BTreeMap::new()).warnings;
+        assert_eq!(warnings(level::OLDEST - 1), [""; 0]);
+        assert!(warnings(level::OLDEST)[0].contains("--finalize"));
     }
 
     #[test]

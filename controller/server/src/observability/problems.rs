@@ -78,7 +78,21 @@ pub(crate) fn of_cluster(
     problems.extend(webhook::problems::all(state));
     problems.extend(pools::problems::all(state, now));
     drill::explain(state, &mut problems);
+    explain_migration(state, &mut problems);
     problems
+}
+
+/// Before a migration, controllers refuse older machines, and hosts whose agent has restarted.
+fn explain_migration(state: &State, problems: &mut [Problem]) {
+    use ProblemKind::{BalancerDisconnected, HostLost, HostSuspect};
+
+    if !pontoon_consensus::Levels::awaits_migration(state.feature_level()) {
+        return;
+    }
+    for problem in problems.iter_mut().filter(|one| matches!(one.kind, HostSuspect | HostLost | BalancerDisconnected)) {
+        let step = "make sure that it runs the controllers' version; it may connect only after the migration";
+        problem.next_step = Some(step.into());
+    }
 }
 
 /// The problems of apps and their volumes.
@@ -146,6 +160,31 @@ mod tests {
             problems.iter().any(|problem| problem.kind == ProblemKind::HostSuspect)
         };
         assert!(is_named([].into()) && !is_named(["pi".to_owned()].into()));
+    }
+
+    #[test]
+    fn a_host_that_waits_for_a_migration_has_no_fault_in_its_network() {
+        use pontoon_core::command::RegisterHost;
+        use pontoon_core::level::OLDEST;
+        use pontoon_model::{Capacity, CpuMillis, Incarnation, MemoryBytes, RuntimeKind};
+
+        use crate::fixture::parsed;
+
+        let step_at = |level| {
+            let mut state = State::default().at_level(level);
+            let capacity = Capacity { memory: MemoryBytes::mib(4096), cpu: CpuMillis(1000) };
+            let (incarnation, runtime) = (Incarnation(1), RuntimeKind::Docker);
+            let host = RegisterHost { name: parsed("pi"), site: parsed("attic"), incarnation, capacity, runtime };
+            apps::testing::apply(&mut state, Timestamp(1), host);
+            let (name, clock_behind) = (&parsed("a"), std::time::Duration::ZERO);
+            let this = ThisController { name, clock_behind, timing_warning: None, diverged: Vec::new() };
+            let reports = MachineReports { controllers: vec![row("a", "a", "leader")], ..Default::default() };
+            let problems = of_cluster(&state, &reports, &this, Timestamp(1), false);
+            problems.into_iter().find(|one| one.kind == ProblemKind::HostSuspect).unwrap().next_step.unwrap()
+        };
+        assert!(step_at(OLDEST).contains("network"));
+        let step = step_at(OLDEST - 1);
+        assert!(step.contains("after the migration") && !step.contains("network"), "{step}");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::session::Session;
 /// Prints the result; the exit code is 1 if there are obstacles.
 pub(super) async fn run(session: &Session) -> anyhow::Result<u8> {
     let mut upgrade = session.client.send(pontoon_api::call::check_upgrade()).await?;
-    upgrade.obstacles.extend(super::level::obstacle(upgrade.feature_level));
+    upgrade.obstacles.extend(super::level::obstacle(&upgrade));
     upgrade.obstacles.extend(too_old(upgrade.feature_level, NEWEST_LEVEL));
     output::print(session.format, &upgrade, |upgrade| show(upgrade, &version::with_commit(), NEWEST_LEVEL))?;
     Ok(u8::from(!upgrade.obstacles.is_empty()))

@@ -7,15 +7,18 @@ use pontoon_model::{OLDEST_LEVEL, version};
 use crate::output;
 use crate::session::Session;
 
-/// Why this version cannot be installed on one machine after the other in a cluster at level `now`.
-pub(super) fn obstacle(now: u32) -> Option<String> {
-    let (own, previous) = (version::VERSION, version::PREVIOUS);
-    (now < OLDEST_LEVEL).then(|| {
-        format!(
+/// Why this version cannot be installed on one machine after the other.
+pub(super) fn obstacle(cluster: &Upgrade) -> Option<String> {
+    let (now, own, previous) = (cluster.feature_level, version::VERSION, version::PREVIOUS);
+    // Controllers that are newer than the previous version migrate such a cluster, and refuse to finalize it.
+    let is_migrating = cluster.running.iter().any(|one| one.feature_level > Some(OLDEST_LEVEL));
+    (now < OLDEST_LEVEL).then(|| match is_migrating {
+        true => "the data of an older version is not migrated yet; `pontoon status` says what that waits for".into(),
+        false => format!(
             "the cluster is at feature level {now}, and {own} runs only beside a finalized {previous}. If all machines \
              run {previous}, run `pontoon upgrade --finalize` first. Otherwise stop Pontoon on all machines, install \
              {own} on all, and start them again"
-        )
+        ),
     })
 }
 
@@ -60,6 +63,20 @@ pub(super) fn pending(cluster: &Upgrade) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn finalizing_is_not_advised_while_a_migration_waits() {
+        let of = |feature_level, reads| {
+            let (role, name) = ("controller".into(), "north".into());
+            let one = pontoon_api::RunningVersion { role, name, version: None, connected: true, feature_level: reads };
+            let (obstacles, warnings) = (Vec::new(), Vec::new());
+            obstacle(&Upgrade { feature_level, running: vec![one], obstacles, warnings, release_key: None })
+        };
+        assert!(of(OLDEST_LEVEL - 1, Some(OLDEST_LEVEL)).unwrap().contains("--finalize"));
+        let waits = of(OLDEST_LEVEL - 1, Some(OLDEST_LEVEL + 1)).unwrap();
+        assert!(waits.contains("not migrated yet") && !waits.contains("--finalize"), "{waits}");
+        assert_eq!(of(OLDEST_LEVEL, Some(OLDEST_LEVEL + 1)), None);
+    }
 
     #[test]
     fn no_machine_goes_back_to_a_version_below_the_clusters_level() {

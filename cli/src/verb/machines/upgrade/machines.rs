@@ -58,7 +58,7 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
         bail!("`pontoon dev` has no machines to upgrade; stop it with Ctrl-C, and start it with the other binary");
     }
     let before = client.send(call::check_upgrade()).await?;
-    if let Some(obstacle) = level::obstacle(before.feature_level).filter(|_| !args.back) {
+    if let Some(obstacle) = level::obstacle(&before).filter(|_| !args.back) {
         bail!("nothing was changed: {obstacle}");
     }
     let offer = match url {
