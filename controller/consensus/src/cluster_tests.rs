@@ -875,6 +875,7 @@ async fn data_of_an_older_version_is_migrated_once_no_older_machine_runs() {
     feed.at(index).await;
     let older_member = leader.levels().check_older_members().await.unwrap_err();
     assert!(older_member.contains("Stop Pontoon on all machines"), "{older_member}");
+    assert!(!older_member.contains(pontoon_model::version::VERSION), "{older_member}");
 
     cluster.fakes.readable.store(level::NEWEST, Ordering::Relaxed);
     let refusal = async || leader.proposer().propose(create("a")).await.unwrap_err().to_string();

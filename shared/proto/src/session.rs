@@ -27,10 +27,10 @@ pub struct TooOld;
 
 impl TooOld {
     pub fn refusal(self, machine: &str) -> Status {
-        let (own, previous) = (version::VERSION, version::PREVIOUS);
         Status::failed_precondition(format!(
-            "{machine} runs a Pontoon older than {previous}, which does not work beside {own}. Install {own} on that \
-             machine; its apps keep running"
+            "{machine} runs a Pontoon older than {}, which is too old for this cluster. Install the cluster's newest \
+             version on that machine; its apps keep running",
+            version::PREVIOUS
         ))
     }
 }

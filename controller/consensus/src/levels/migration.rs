@@ -41,10 +41,9 @@ impl Migration {
 
 fn still_runs(machine: &str) -> String {
     format!(
-        "{machine} runs a Pontoon older than {}. Stop Pontoon on all machines, install {} on all, and start them \
-         again; or put the former version back",
-        version::PREVIOUS,
-        version::VERSION
+        "{machine} runs a Pontoon older than {}. Stop Pontoon on all machines, install the new version on all, and \
+         start them again; or put the former version back",
+        version::PREVIOUS
     )
 }
 

@@ -147,6 +147,7 @@ async fn a_machine_before_the_previous_version_is_refused_with_the_step() {
     let request = pontoon_proto::session::request_at(pontoon_model::OLDEST_LEVEL - 1, hello);
     let refusal = services::AgentsClient::new(channel).session(request).await.expect_err("it is too old");
     assert!(refusal.message().starts_with("host old runs a Pontoon older than 1.1"), "{refusal}");
+    assert!(!refusal.message().contains(pontoon_model::version::VERSION), "{refusal}");
     assert_eq!(cluster.send(0, call::list_hosts()).await, json!([]));
     cluster.stop_all().await;
 }
