@@ -53,7 +53,7 @@ async fn a_source_becomes_a_routed_app_and_survives_the_loss_of_the_leader() {
     })
     .await;
     assert_eq!(agent.built_from(), b"index.html", "the agent got the source through its controller");
-    let show = call::show_deployment(&parsed("site"), parsed(&built["deployment"])).into_request();
+    let show = call::show_deployment(&parsed("site"), parsed(&built["deployment"])).linearizable().into_request();
     until("the deployment to end", async || {
         let deployment = cluster.send(2, show.clone()).await;
         if deployment["state"] == "done" { Ok(()) } else { Err(deployment.to_string()) }
