@@ -1,0 +1,81 @@
+"""Compares ways to capture the changes of a volume, with real apps in Docker containers.
+
+speed   for each app and storage, beside a plain folder: requests a second of four clients, of which a fifth are writes,
+        and the median times of a read and of a write with one client. "Disk per write" is all that the machine writes
+        meanwhile, both copies included, so it needs a quiet one. An update of Btrfs is timed under the four clients;
+        no answer waits for it, so the other figures of Btrfs are the best case.
+loss    cuts the stream of `fuse` under load, with a round trip of 30 ms, and starts the app on the replica. It fails if
+        the app lacks an answered write.
+
+It needs root, Docker, the base images of images/build.sh, micromamba, git and btrfs-progs. The storage `fuse` needs the
+program that PONTOON_MIRROR_BIN names. The apps' prepared data is kept in ~/.cache/pontoon-volume-apps, and the runs use
+that folder's disk. Their image is pontoon-volume-apps.
+"""
+
+import argparse
+import os
+import sys
+from functools import partial
+
+from testbed.differential.commands import Failure
+
+from .apps import APPS
+from .cleanup import interrupt_on_signals
+from .loss import loss
+from .speed import OpenStorage, speed
+from .storages.base import plain
+from .storages.btrfs import btrfs
+from .storages.fuse import binary, fuse
+
+STORAGES = ("plain", "btrfs", "fuse")
+SPEED_APPS = ("sqlite", "wordpress", "gitea", "compose")
+
+
+def positive(text: str) -> int:
+    if (number := int(text)) < 1:
+        raise ValueError(text)
+    return number
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        "python3 -Bm benches.volume_apps", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    commands = parser.add_subparsers(dest="command", required=True)
+
+    command = commands.add_parser("speed", formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+    command.add_argument("--apps", nargs="+", choices=APPS, default=SPEED_APPS, help="what to measure")
+    command.add_argument("--storages", nargs="+", choices=STORAGES, default=STORAGES, help="where their volumes are")
+    command.add_argument("--seconds", type=positive, default=8, help="of the mix; the other phases take a quarter each")
+    command.add_argument("--delay-ms", type=int, default=0, help="the round trip to the replica; only for fuse")
+
+    command = commands.add_parser("loss", formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+    command.add_argument("--apps", nargs="+", choices=APPS, default=tuple(APPS), help="what to test")
+    command.add_argument("--rounds", type=positive, default=3, help="cuts for each app")
+    command.add_argument("--seed", type=int, default=1, help="of the first round; the others count up")
+    command.add_argument("--no-gate", action="store_true", help="lets answers leave at once, which should lose some")
+    return parser.parse_args()
+
+
+def main(options: argparse.Namespace) -> bool:
+    if os.geteuid() != 0:
+        raise Failure("this bench mounts file systems and copies other users' files: run it as root")
+    if options.command == "loss" or "fuse" in options.storages:
+        # Fails now, and not after the other storages' runs.
+        binary()
+    kinds = [APPS[name] for name in options.apps]
+    if options.command == "loss":
+        return loss(kinds, options.rounds, options.seed, has_gate=not options.no_gate)
+    known: dict[str, OpenStorage] = {"plain": plain, "btrfs": btrfs, "fuse": partial(fuse, delay_ms=options.delay_ms)}
+    speed(kinds, {name: known[name] for name in options.storages}, options.seconds)
+    return True
+
+
+if __name__ == "__main__":
+    interrupt_on_signals()
+    try:
+        sys.exit(0 if main(parse()) else 1)
+    except Failure as failure:
+        sys.exit("\n".join([str(failure), *getattr(failure, "__notes__", [])]))
+    except KeyboardInterrupt:
+        sys.exit("interrupted")
