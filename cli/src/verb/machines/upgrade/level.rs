@@ -9,15 +9,15 @@ use crate::session::Session;
 
 /// Why this version cannot be installed on one machine after the other.
 pub(super) fn obstacle(cluster: &Upgrade) -> Option<String> {
-    let (now, own, previous) = (cluster.feature_level, version::VERSION, version::PREVIOUS);
+    let (now, previous) = (cluster.feature_level, version::PREVIOUS);
     // Controllers that are newer than the previous version migrate such a cluster, and refuse to finalize it.
     let is_migrating = cluster.running.iter().any(|one| one.feature_level > Some(OLDEST_LEVEL));
     (now < OLDEST_LEVEL).then(|| match is_migrating {
         true => "the data of an older version is not migrated yet; `pontoon status` says what that waits for".into(),
         false => format!(
-            "the cluster is at feature level {now}, and {own} runs only beside a finalized {previous}. If all machines \
-             run {previous}, run `pontoon upgrade --finalize` first. Otherwise stop Pontoon on all machines, install \
-             {own} on all, and start them again"
+            "the cluster is at feature level {now}, and this version runs only beside a finalized {previous}. If all \
+             machines run {previous}, run `pontoon upgrade --finalize` first. Otherwise stop Pontoon on all machines, \
+             install this version on all, and start them again"
         ),
     })
 }
@@ -72,7 +72,8 @@ mod tests {
             let (obstacles, warnings) = (Vec::new(), Vec::new());
             obstacle(&Upgrade { feature_level, running: vec![one], obstacles, warnings, release_key: None })
         };
-        assert!(of(OLDEST_LEVEL - 1, Some(OLDEST_LEVEL)).unwrap().contains("--finalize"));
+        let older = of(OLDEST_LEVEL - 1, Some(OLDEST_LEVEL)).unwrap();
+        assert!(older.contains("--finalize") && !older.contains(version::VERSION), "{older}");
         let waits = of(OLDEST_LEVEL - 1, Some(OLDEST_LEVEL + 1)).unwrap();
         assert!(waits.contains("not migrated yet") && !waits.contains("--finalize"), "{waits}");
         assert_eq!(of(OLDEST_LEVEL, Some(OLDEST_LEVEL + 1)), None);
