@@ -7,7 +7,7 @@ use std::time::Duration;
 use pontoon_terminal::Size;
 
 /// The usage lines for errors.
-pub const USAGE: &str = "usage: pontoon-init [--gate FILE] [--lease FILE] [--pid-1 command|detect] [--raise-open-files] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
+pub const USAGE: &str = "usage: pontoon-init [--gate FILE]... [--lease FILE] [--pid-1 command|detect] [--raise-open-files] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
        pontoon-init --session [--terminal COLUMNSxROWS] [--ends-servo] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
        pontoon-init --await-session [COMMAND...]";
 
@@ -27,8 +27,8 @@ pub struct Arguments {
     pub grace: Duration,
     /// The command only runs until the time in this file.
     pub lease: Option<PathBuf>,
-    /// The command starts only when this file is not empty.
-    pub gate: Option<PathBuf>,
+    /// The command starts only when none of these files is empty.
+    pub gates: Vec<PathBuf>,
     pub pid_1: Pid1,
     pub raises_open_files: bool,
 }
@@ -64,13 +64,13 @@ impl Arguments {
     pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Self, String> {
         let mut rest = arguments.peekable();
         let (mut mode, mut grace, mut lease) = (Mode::Servo, GRACE_DEFAULT, None);
-        let (mut pid_1, mut raises_open_files, mut gate) = (Pid1::Init, false, None);
+        let (mut pid_1, mut raises_open_files, mut gates) = (Pid1::Init, false, Vec::new());
         while let Some(option) = rest.next_if(|word| word.as_encoded_bytes().starts_with(b"-")) {
             match (option.to_str(), &mut mode) {
                 (Some("--"), _) => break,
                 (Some("--grace"), _) => grace = parse_grace(rest.next())?,
                 (Some("--lease"), Mode::Servo) => lease = Some(rest.next().ok_or("--lease needs a file")?.into()),
-                (Some("--gate"), Mode::Servo) => gate = Some(rest.next().ok_or("--gate needs a file")?.into()),
+                (Some("--gate"), Mode::Servo) => gates.push(rest.next().ok_or("--gate needs a file")?.into()),
                 (Some("--pid-1"), Mode::Servo) => pid_1 = parse_pid_1(rest.next())?,
                 (Some("--raise-open-files"), Mode::Servo) => raises_open_files = true,
                 (Some("--session"), Mode::Servo) => mode = Mode::Session { terminal: None, ends_servo: false },
@@ -86,7 +86,7 @@ impl Arguments {
             (None, Mode::AwaitSession) => OsString::new(),
             (None, _) => return Err("no command given".to_owned()),
         };
-        Ok(Self { mode, command, command_arguments: rest.collect(), grace, lease, gate, pid_1, raises_open_files })
+        Ok(Self { mode, command, command_arguments: rest.collect(), grace, lease, gates, pid_1, raises_open_files })
     }
 }
 

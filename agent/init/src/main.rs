@@ -2,7 +2,7 @@
 //! exits with its exit code.
 //!
 //! ```text
-//! pontoon-init [--gate FILE] [--lease FILE] [--pid-1 command|detect] [--raise-open-files] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
+//! pontoon-init [--gate FILE]... [--lease FILE] [--pid-1 command|detect] [--raise-open-files] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
 //! pontoon-init --session [--terminal COLUMNSxROWS] [--ends-servo] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
 //! pontoon-init --await-session [COMMAND...]
 //! ```

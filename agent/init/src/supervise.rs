@@ -33,7 +33,7 @@ pub fn run(arguments: &Arguments) -> Result<u8, SuperviseError> {
     if arguments.raises_open_files {
         prepare::raise_open_files();
     }
-    arguments.gate.iter().for_each(|file| prepare::await_gate(file));
+    arguments.gates.iter().for_each(|file| prepare::await_gate(file));
     prepare::hand_over(arguments).map_err(|source| SuperviseError::Start { source })?;
     // Do this before the start, so that signals that arrive in the meantime are forwarded.
     let mut signals =
