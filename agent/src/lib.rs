@@ -30,3 +30,4 @@ pub use node::{AgentError, check, remove_everything, run, run_with};
 pub use retirement::Retirement;
 
 pontoon_model::kinds!(Agent);
+pub use pontoon_mirror as mirror;

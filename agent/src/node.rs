@@ -236,6 +236,7 @@ async fn run_on(
         let host = replication::Host { runtime: Arc::clone(&runtime), internal: Arc::clone(&internal), reports, lag };
         parts.spawn_boxed(host.run(board_feed.clone(), parts_end.clone()));
         parts.spawn_boxed(volumes.clone().renew_with_replicas(Arc::clone(&internal)));
+        parts.spawn_boxed(volumes.clone().keep_mirrors(Arc::clone(&internal)));
         Tunnels { internal, volumes, upgrader: Upgrader { folder: folders.data.join("upgrade") } }
     });
     if tunnels.is_some()

@@ -17,6 +17,7 @@ pub(crate) fn assignment(servos: Vec<ServoSpec>) -> Assignment {
         servos,
         builds: Vec::new(),
         level: pontoon_model::NEWEST_LEVEL,
+        mirrors: Default::default(),
     }
 }
 

@@ -42,6 +42,10 @@ impl Tunnels {
             Purpose::Dump(order) => self.volumes.serve_dump(order, tunnel).await,
             Purpose::Inspect(_) => tunnel.close(Err(std::io::Error::other("only controllers inspect servos"))).await,
             Purpose::GrantLeases { app } => self.volumes.renew_with_leader(&app, tunnel).await,
+            Purpose::Stream { from, folders, id } => self.volumes.receive_stream(from, folders, id, tunnel).await,
+            Purpose::AskStream { app, id, question } => {
+                self.volumes.answer_about_stream(app, id, question, tunnel).await
+            }
             Purpose::AskLease { from, folders } => self.volumes.grant_lease(from, folders, tunnel).await,
         }
     }

@@ -577,8 +577,14 @@ async fn an_older_assignment_is_ignored() {
     scene.controller.assign(vec![], vec![]);
     scene.controller.assign(vec![scene.servo(1)], vec![]);
     scene.controller.until_servo(1, "ready").await;
-    let old =
-        Assignment { host: HostName::new("h1").unwrap(), generation: 1, servos: vec![], builds: vec![], level: 0 };
+    let old = Assignment {
+        host: HostName::new("h1").unwrap(),
+        generation: 1,
+        servos: vec![],
+        builds: vec![],
+        level: 0,
+        mirrors: Default::default(),
+    };
     scene.controller.send(AgentDirective::Assignment(old));
     scene.controller.assign(vec![scene.servo(1), scene.servo(2)], vec![]);
     scene.controller.until_servo(2, "ready").await;
@@ -592,7 +598,14 @@ async fn controllers_of_former_clusters_are_ignored_even_after_a_restart() {
     let (restored, lagging) = (beginning_of(1, now(86_400)), beginning_of(1, now(86_400)) - 1_000);
     let assign = |generation, servos| {
         let host = HostName::new("h1").unwrap();
-        AgentDirective::Assignment(Assignment { host, generation, servos, builds: vec![], level: NEWEST_LEVEL })
+        AgentDirective::Assignment(Assignment {
+            host,
+            generation,
+            servos,
+            builds: vec![],
+            level: NEWEST_LEVEL,
+            mirrors: Default::default(),
+        })
     };
     let authority = Authority::create().unwrap();
     let (former, current) = (Controller::start(&authority).await, Controller::start(&authority).await);

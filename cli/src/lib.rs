@@ -58,6 +58,10 @@ const INTERRUPTED: u8 = 130;
 
 /// Parses the command line, runs the command, and prints its error.
 pub fn main() -> ExitCode {
+    #[cfg(feature = "server")]
+    if std::env::args_os().next().is_some_and(|name| name == pontoon_agent::mirror::PROGRAM) {
+        return pontoon_agent::mirror::main();
+    }
     match command::run() {
         Ok(code) => ExitCode::from(code),
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,

@@ -91,11 +91,15 @@ fn the_site_of_the_primary_and_the_leader_is_drilled_and_ssh_stays_open() -> Res
         let volume: Site = serde_json::from_value(
             lab.json(&["volume", "show", "--app", Journal::NAME])?["volumes"][0]["host"].take(),
         )?;
-        until("a refusal", 2 * PATIENCE, || {
-            let refused = lab.run(&["drill", &volume.name()])?.failed(1)?;
-            ensure!(refused.contains("journal would lose its last writes; move it first"), "{refused}");
+        until("a replica that is in sync", 2 * PATIENCE, || {
+            let shown = lab.json(&["volume", "show", "--app", Journal::NAME])?;
+            ensure!(shown["replica"]["loses_nothing"] == true, "{shown}");
             Ok(())
-        })
+        })?;
+        drill(lab, volume, || Ok(()))?.ok()?;
+        let shown = lab.ok(&["volume", "show", "--app", Journal::NAME])?;
+        ensure!(shown.contains("took over, with every answered write"), "{shown}");
+        Ok(())
     })
 }
 

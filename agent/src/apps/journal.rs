@@ -186,6 +186,7 @@ mod tests {
                 servos: Vec::new(),
                 builds: Vec::new(),
                 level: pontoon_model::OLDEST_LEVEL,
+                mirrors: Default::default(),
             });
         };
         journal.change(change).unwrap();

@@ -112,6 +112,11 @@ impl Folder {
         copy_rights(like, &self.0)
     }
 
+    /// Its entries, without their content.
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.0.sync_all()
+    }
+
     pub(crate) fn sync_disk(&self) -> io::Result<()> {
         Ok(rustix::fs::syncfs(&self.0)?)
     }

@@ -9,6 +9,7 @@ pub(crate) mod internal_addresses;
 pub(crate) mod iptables;
 pub(crate) mod lines;
 pub(crate) mod machine;
+pub(crate) mod moving;
 pub(crate) mod mtu;
 pub(crate) mod new_folder;
 pub(crate) mod walls;

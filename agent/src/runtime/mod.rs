@@ -6,6 +6,7 @@ pub mod fake;
 mod last_lines;
 pub(crate) mod lease;
 pub(crate) mod listeners;
+pub(crate) mod mirrors;
 pub mod origin;
 mod own_network;
 pub mod process;
@@ -436,6 +437,16 @@ pub trait Runtime: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(RuntimeError::Unusable(format!(
             "servo {servo} cannot be paused without Docker"
         )))))
+    }
+
+    /// The mirrors of volumes, if it can have any.
+    fn mirrors(&self) -> Option<Arc<mirrors::Mirrors>> {
+        None
+    }
+
+    /// Fits the mirror of an app or group to its orders. An error says why it cannot stream.
+    fn tend_mirror<'a>(&'a self, _owner: &'a AppName) -> BoxFuture<'a, std::io::Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// The folder with the [`lease`]s of apps.

@@ -94,7 +94,11 @@ impl Controller {
             let generation = assignment.as_ref().map_or(1, |old| old.generation + 1);
             let host = HostName::new("h1").unwrap();
             let level = NEWEST_LEVEL;
-            *assignment = Some(Assignment { host, generation, servos, builds, level }.for_level(level).unwrap());
+            *assignment = Some(
+                Assignment { host, generation, servos, builds, level, mirrors: Default::default() }
+                    .for_level(level)
+                    .unwrap(),
+            );
         });
     }
 

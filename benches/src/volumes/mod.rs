@@ -71,7 +71,7 @@ impl Scene {
         let mut scene = Self { cluster, kind, folder, volume: PathBuf::new() };
         fs::create_dir(scene.path("ours"))?;
         scene.cluster.run(&["backup", "set", &scene.path("ours").to_string_lossy()])?.ok()?;
-        scene.deploy(1, 100)?;
+        scene.deploy(100)?;
         let shown = scene.cluster.json(&["volume", "show", "--app", kind])?;
         let path =
             |data: PathBuf| Some(data.join(shown["volumes"][0]["folder"].as_str()?)).filter(|path| path.exists());
@@ -87,10 +87,10 @@ impl Scene {
         self.folder.path().join(name)
     }
 
-    fn deploy(&self, replicas: u8, keep: u8) -> Result<()> {
+    fn deploy(&self, keep: u8) -> Result<()> {
         let manifest = format!(
             "name = \"{0}\"\n[processes]\nworker = \"python3 writer.py /data {0} serve\"\n[scale]\nworker = {{ count = 1 }}\n\
-             [snapshots]\nevery = 0\nkeep = {keep}\n[volumes]\nreplicas = {replicas}\ndata = {{ path = \"/data\" }}\n",
+             [snapshots]\nevery = 0\nkeep = {keep}\n[volumes]\ndata = {{ path = \"/data\" }}\n",
             self.kind
         );
         let files = [("requirements.txt", ""), ("writer.py", WRITER), ("pontoon.toml", &manifest)];
@@ -165,34 +165,11 @@ impl Scene {
         }
         Ok(())
     }
-
-    /// The pause of the first update after the first copy.
-    fn measure_update(&self) -> Result<()> {
-        self.deploy(2, 100)?;
-        let synced_after = |known: Option<u64>| {
-            until("an update of the replica", COPY_TIMEOUT, || {
-                sleep(Duration::from_secs(1));
-                let shown = self.cluster.json(&["volume", "show", "--app", self.kind])?;
-                shown["replica"]["synced_at"].as_u64().filter(|at| Some(*at) > known).with_context(|| shown.to_string())
-            })
-        };
-        let first = synced_after(None)?;
-        self.change("change")?;
-        self.pause()?;
-        let began = synced_after(Some(first))?;
-        figure::print(
-            &format!("update_{}", self.kind),
-            (pontoon_kit::clock::unix_millis() - began) as f64 / 1000.0,
-            "s",
-        );
-        figure::print(&format!("update_{}_pause", self.kind), self.pause()?, "s");
-        Ok(())
-    }
 }
 
 fn snapshots(kind: &'static str, steps: &[(&str, usize)]) -> Result<()> {
     let scene = Scene::start(kind)?;
-    // With restic and a replica, larger data would need four times its size on the disk.
+    // With restic, larger data would need three times its size on the disk.
     let only_memory = std::env::var_os("PONTOON_VOLUME_SCALE").is_some();
     for (step, runs) in &steps[..if only_memory { 2 } else { steps.len() }] {
         scene.with_memory(step, || match (only_memory, *step) {
@@ -201,10 +178,9 @@ fn snapshots(kind: &'static str, steps: &[(&str, usize)]) -> Result<()> {
             (false, _) => scene.measure(step, *runs),
         })?;
     }
-    scene.deploy(1, 1)?;
+    scene.deploy(1)?;
     scene.take_snapshot()?;
-    scene.with_memory("prune", || scene.take_snapshot())?;
-    if only_memory { Ok(()) } else { scene.with_memory("update", || scene.measure_update()) }
+    scene.with_memory("prune", || scene.take_snapshot())
 }
 
 pub fn sqlite() -> Result<()> {
@@ -215,15 +191,14 @@ pub fn files() -> Result<()> {
     snapshots("files", &[("first", 1), ("change", RUNS)])
 }
 
-/// The site with the volume and the Raft leader loses power, just before the next update.
+/// The site with the volume and the Raft leader loses power.
 pub fn failover() -> Result<()> {
     Journal::run(lab::Options::measured(), |journal| {
         let (lab, mut down, mut lost) = (&journal.lab, Vec::new(), Vec::new());
         for _ in 0..RUNS {
             let (site, _) = journal.sites()?;
             lab.move_leader(site)?;
-            let synced_at = journal.data()?.replica.and_then(|replica| replica.synced_at).context("no replica")?;
-            sleep(Duration::from_millis((synced_at.0 + 58_000).saturating_sub(pontoon_kit::clock::unix_millis())));
+            journal.until_in_sync()?;
             let begun = Instant::now();
             lab.machines.power_off(&[site])?;
             journal.until_left(site)?;

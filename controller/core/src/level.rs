@@ -54,3 +54,5 @@ pub const ADOPTION: u32 = 8;
 
 /// Names with a certificate redirect to HTTPS, releases are compared with the live one, and previews are private.
 pub const SAFE_DEFAULTS: u32 = 8;
+/// From this level on a replica gets each change of the volumes at once, and answers wait for it (decision 0079).
+pub const STREAMS: u32 = 8;

@@ -668,6 +668,28 @@ fn rows_of_adoption(text: &mut Samples, deployment: &Deployment) {
     }
 }
 
+fn rows_of_streams(text: &mut Samples) {
+    let (at, why) = (Timestamp(5), || "why".to_owned());
+    let mut copies = replicated_copies(at);
+    copies.replica.iter_mut().for_each(|replica| replica.streaming = Streaming::InSync { id: 2 });
+    row(text, "Replica.streaming", &CopiesRow { app: name("web"), copies });
+    let stages = [
+        Streaming::Unavailable { why: why() },
+        Streaming::Starting { id: 2 },
+        Streaming::Joining { id: 2 },
+        Streaming::Alone { why: why(), was_in_sync: true },
+    ];
+    let events = [
+        StreamEvent::CaughtUp,
+        StreamEvent::Confirmed { at, is_strict: true },
+        StreamEvent::Failed { why: why(), worked_until: Some(at) },
+    ];
+    let updates = stages.map(|streaming| ReplicaStep::Updated { generation: 8, at, streaming });
+    for step in updates.into_iter().chain(events.map(|event| ReplicaStep::Stream { id: 2, event })) {
+        row(text, "AdvanceReplica.streaming", &AdvanceReplica { app: name("web"), step });
+    }
+}
+
 fn rows_with_locks_and_holds(text: &mut Samples) {
     let (at, Size { memory, cpu }) = (Timestamp(5), Size::default());
     row(text, "ChangeProject.lock", &ChangeProject::lock(name("team"), true));
@@ -1146,6 +1168,7 @@ fn replicated_copies(at: Timestamp) -> Copies {
             took_secs: 2,
             error: Some("why".into()),
             fenced: true,
+            streaming: Streaming::Off,
         }),
         ..Copies::default()
     }
@@ -1930,6 +1953,7 @@ fn golden_bytes_of_every_row() {
         (["A".into()].into(), Quota { apps: Some(1), ..Quota::default() }, [name("db")].into());
     row(&mut text, "Project.quota", &Project { shared, quota, former_apps, ..Project::new(name("team"), at) });
     row(&mut text, "Operation", &operation());
+    rows_of_streams(&mut text);
     expect_file!["golden/rows.txt"].assert_eq(&text.lowest);
     expect_file!["golden/rows-json.txt"].assert_eq(&text.json);
     revisions(&State::default()).iter().for_each(|one| writeln!(text.revisions, "no rows: {one}").unwrap());

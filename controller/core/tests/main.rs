@@ -27,6 +27,7 @@ mod previews;
 mod projects;
 mod properties;
 mod replica;
+mod replica_stream;
 mod replication;
 mod rescue;
 mod scenarios;

@@ -48,7 +48,7 @@ fn world(hosts: &[&str]) -> World {
     world
 }
 
-fn deploy(world: &mut World, replica: Option<Failover>) -> Outcome {
+pub fn deploy(world: &mut World, replica: Option<Failover>) -> Outcome {
     let volumes = [("data".into(), VolumeSettings { path: "/data".into(), ..Default::default() })].into();
     let settings =
         ReleaseSettings { volumes, replica, in_place: Some(true), watch_secs: Some(0), ..Default::default() };
@@ -111,7 +111,7 @@ pub fn use_replica(how: Takeover) -> VolumeAction {
     VolumeAction::UseReplica { how, synced_at: None }
 }
 
-fn fails_over(world: &World) -> bool {
+pub fn fails_over(world: &World) -> bool {
     volumes::next_task(&world.state, world.input().now)
         .is_some_and(|task| task.action == use_replica(Takeover::Automatic))
 }
@@ -259,7 +259,7 @@ fn an_import_switches_to_its_upload_unless_that_was_pruned() {
 }
 
 /// Takes a snapshot as the leader does, and returns its repository.
-fn snapshot(world: &mut World) -> Location {
+pub fn snapshot(world: &mut World) -> Location {
     world
         .apply(StartVolumeTask { app: app(), action: VolumeAction::Snapshot, scheduled: true, only: [].into() })
         .unwrap();

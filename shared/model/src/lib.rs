@@ -69,7 +69,7 @@ pub use data::dump::{Database, Dump, DumpState};
 pub use data::postgres_version::{Downgrade, PostgresVersion};
 pub use data::readiness::{Readiness, RescuePart, RescuePartKind, StoredData, StoredState, TargetHistory};
 pub use data::replaced::{Replaced, SavedAs};
-pub use data::replica::{Failover, Replica, Takeover};
+pub use data::replica::{Failover, Hold, MirrorOrders, Replica, StreamOrders, Streaming, Takeover};
 pub use data::replication::{
     Engine, Layout, Member, MemberDisk, MemberNotes, MemberOrders, MemberReport, MemberState, Protection,
     ReplicationRow, Stage, Standing, Term, WalPosition,

@@ -256,7 +256,14 @@ fn build_spec() -> BuildSpec {
 }
 
 fn assignment(servo: ServoSpec, build: BuildSpec, level: u32) -> Assignment {
-    Assignment { host: name("a"), generation: 7, servos: vec![servo], builds: vec![build], level }
+    Assignment {
+        host: name("a"),
+        generation: 7,
+        servos: vec![servo],
+        builds: vec![build],
+        level,
+        mirrors: Default::default(),
+    }
 }
 
 /// The fields that level 5 has added.
@@ -606,6 +613,7 @@ fn copies_of_volumes(text: &mut String) {
         id: 2,
         reading: Reading::Instant,
         grantor,
+        gets_list: false,
     };
     let backup = Backup {
         app: app(),
@@ -754,6 +762,94 @@ fn network(text: &mut String) {
         .for_each(|one| message(text, "IsolateReply", one));
 }
 
+fn streams(text: &mut String) {
+    use pontoon_model::{Hold, MirrorOrders, StreamOrders};
+
+    use crate::mirror::*;
+    use crate::volumes::{CopyState, Folders, Raw, Reading, StreamAnswer, StreamQuestion, Update};
+
+    let (folders, why) = (|| Folders::from([("data".into(), "shop/data.7".into())]), || "why".to_owned());
+    let hold = Some(Hold { stream: 2, is_strict: true });
+    let stream = Some(StreamOrders { id: 2, host: name("b"), agent: Some(known().grpc), folders: folders(), hold });
+    let mirrors = [(name("shop"), MirrorOrders { folders: folders(), stream })].into();
+    let orders = Assignment { host: name("a"), generation: 7, servos: vec![], builds: vec![], level: 8, mirrors };
+    message(text, "Assignment with mirrors", &orders);
+
+    let (app, reading) = (name("shop"), Reading::Instant);
+    let update =
+        Update { app, folders: folders(), generation: 8, base: None, id: 2, reading, grantor: None, gets_list: true };
+    let questions = [
+        StreamQuestion::Exists,
+        StreamQuestion::CaughtUp,
+        StreamQuestion::Confirm,
+        StreamQuestion::ConfirmStopped,
+        StreamQuestion::Watch,
+    ];
+    let others = [
+        Purpose::Stream { from: name("b"), folders: folders(), id: 2 },
+        Purpose::Transfer(Transfer::SendUpdate(update.into())),
+    ];
+    for purpose in
+        questions.map(|question| Purpose::AskStream { app: name("shop"), id: 2, question }).into_iter().chain(others)
+    {
+        message(text, "TunnelPart::Request", &TunnelPart::Request(TunnelRequest { host: name("a"), purpose }));
+    }
+    message(text, "CopyState", &CopyState::Streamed);
+    for answer in [
+        StreamAnswer::Yes { is_strict: true },
+        StreamAnswer::Failed { why: why(), worked_for: Some(Duration::from_secs(3)) },
+        StreamAnswer::Unavailable { why: why() },
+    ] {
+        message(text, "StreamAnswer", &answer);
+    }
+    [Resume::From(9), Resume::Refused { why: why() }].iter().for_each(|resume| message(text, "Resume", resume));
+
+    let path = || Raw::from("data/a");
+    let create =
+        |kind| Change::Create { path: path(), new: NewFile { kind, mode: 0o666, umask: 0o22, uid: 1, gid: 2 } };
+    let edits = [
+        Edit::Write { offset: 1, length: 2 },
+        Edit::Resize(3),
+        Edit::Allocate { offset: 1, length: 2, mode: 3 },
+        Edit::Owner { uid: Some(1), gid: None },
+        Edit::Mode(0o600),
+        Edit::SetAttribute { name: "user.a".into(), value: "b".into() },
+        Edit::RemoveAttribute("user.a".into()),
+        Edit::Touch,
+        Edit::Sync { only_data: true },
+    ];
+    let of_names = [
+        Change::Link { path: path(), first: "data/b".into() },
+        Change::Remove { path: path(), is_folder: true },
+        Change::Rename { from: path(), to: "data/b".into(), exchanges: true },
+        Change::Compare { path: path(), offset: 1, fingerprint: 2 },
+        Change::Checkpoint,
+    ];
+    let created = [NewKind::File, NewKind::Folder, NewKind::Symlink("b".into())].map(create);
+    let edits = edits.map(|edit| Change::Edit { path: path(), edit, modified: (3, 4) });
+    created.iter().chain(&edits).chain(&of_names).for_each(|change| message(text, "mirror::Change", change));
+
+    let requests = [
+        MirrorRequest::Status,
+        MirrorRequest::Mount(folders()),
+        MirrorRequest::Gate { pid: 5 },
+        MirrorRequest::Hold(hold),
+        MirrorRequest::Begin { stream: 2 },
+        MirrorRequest::End { stream: 2, why: why() },
+        MirrorRequest::Connect { stream: 2, from: 9 },
+        MirrorRequest::Settle,
+        MirrorRequest::Confirm { stream: 2 },
+        MirrorRequest::Exit,
+    ];
+    requests.iter().for_each(|request| message(text, "MirrorRequest", request));
+    let stream =
+        Some(StreamStatus { id: 2, has_changes: true, has_replica: true, lag: std::time::Duration::from_millis(1500) });
+    let status = MirrorStatus { mounted: folders(), gated: [5].into(), hold, stream, ended: Some(why()) };
+    [MirrorAnswer::Done(status), MirrorAnswer::Failed { why: why() }]
+        .iter()
+        .for_each(|answer| message(text, "MirrorAnswer", answer));
+}
+
 #[test]
 fn golden_bytes_of_every_message() {
     let mut text = String::new();
@@ -769,5 +865,6 @@ fn golden_bytes_of_every_message() {
     copies_of_volumes(&mut text);
     network(&mut text);
     backups(&mut text);
+    streams(&mut text);
     expect_file!["../tests/golden/messages.txt"].assert_eq(&text);
 }

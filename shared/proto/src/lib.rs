@@ -16,6 +16,7 @@ pub mod known;
 pub mod logs;
 pub mod members;
 pub mod methods;
+pub mod mirror;
 pub mod network;
 pub mod observed;
 pub mod peers;

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
-use crate::volumes::{Folders, RepositoryJob, Update};
+use crate::volumes::{Folders, RepositoryJob, StreamQuestion, Update};
 
 /// Parts that wait in each direction.
 const QUEUE: usize = 4;
@@ -52,10 +52,14 @@ pub struct TunnelRequest {
 }
 
 impl TunnelRequest {
-    /// Agents may only ask for connections and leases, in their own name. Everything else is for controllers.
+    /// Agents may only ask for connections, leases and streams, in their own name. Everything else is for controllers.
     pub fn check_agent(&self, caller: &str) -> Result<(), Status> {
         match &self.purpose {
-            Purpose::Connect { from, .. } | Purpose::AskLease { from, .. } if from.as_str() == caller => Ok(()),
+            Purpose::Connect { from, .. } | Purpose::AskLease { from, .. } | Purpose::Stream { from, .. }
+                if from.as_str() == caller =>
+            {
+                Ok(())
+            }
             _ => Err(Status::permission_denied("an agent may only open connections, and only for its own host")),
         }
     }
@@ -89,6 +93,20 @@ pub enum Purpose {
     Dump(DumpOrder),
     /// Answers with an [`crate::observed::Inspection`] as JSON. Needs feature level 8, but no root.
     Inspect(ServoId),
+    /// From the host of an app's volumes to that of their replica. That answers with a [`crate::mirror::Resume`], gets
+    /// [`crate::mirror::Change`]s, and sends each position that is on its disk in eight bytes. Needs feature level 8,
+    /// like the following.
+    Stream {
+        from: HostName,
+        folders: Folders,
+        id: u64,
+    },
+    /// Answers with a [`crate::volumes::StreamAnswer`].
+    AskStream {
+        app: AppName,
+        id: u64,
+        question: StreamQuestion,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

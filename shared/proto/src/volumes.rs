@@ -5,6 +5,7 @@ use std::ffi::{OsStr, OsString};
 use std::net::SocketAddr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
+use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -124,9 +125,45 @@ pub enum CopyState {
     Unusable {
         why: String,
     },
+    /// A stream has changed it since its last update. The list of its files follows, and ends with empty data.
+    Streamed,
+}
+
+/// What the leader asks the host of the volumes about a stream (docs/decisions/0079).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StreamQuestion {
+    /// Whether the update has begun it.
+    Exists,
+    /// Waits until the replica is close behind.
+    CaughtUp,
+    /// Waits until answers are held, and the replica has all changes so far.
+    Confirm,
+    /// The same once no servo of the app runs.
+    ConfirmStopped,
+    /// Is only ever answered with a failure.
+    Watch,
+}
+
+#[wire(kind = 464, level = 8)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StreamAnswer {
+    Yes {
+        /// As in [`pontoon_model::Hold`].
+        is_strict: bool,
+    },
+    Failed {
+        why: String,
+        /// For [`StreamQuestion::Watch`]: how long after the question the replica still had every answered write.
+        worked_for: Option<Duration>,
+    },
+    /// Another attempt would not help.
+    Unavailable { why: String },
 }
 
 /// An update of the copy of an app's volumes on another host.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
     pub app: AppName,
@@ -140,6 +177,9 @@ pub struct Update {
     pub reading: Reading,
     /// Set if the copy is the replica.
     pub grantor: Option<Grantor>,
+    /// In the place of a `base`: the caller sends the list of a [`CopyState::Streamed`] copy.
+    #[since(8)]
+    pub gets_list: bool,
 }
 
 /// How volumes are read.

@@ -19,7 +19,8 @@ use crate::docker::docker;
 use crate::until;
 
 /// What Docker inside a container needs. `--privileged` fails where the engine itself lacks a capability.
-pub(super) const CAPABILITIES: [&str; 7] = [
+pub(super) const CAPABILITIES: [&str; 8] = [
+    "--device=/dev/fuse",
     "--cap-add=ALL",
     "--cap-drop=SYS_RESOURCE",
     "--cap-drop=SYS_TIME",

@@ -146,11 +146,11 @@ impl Observer {
     }
 
     fn note_prediction(&self, api: &Api) -> Result<()> {
-        let were_clocks_wrong = self.0.lock().unwrap().are_clocks_wrong;
+        let (were_clocks_wrong, asked) = (self.0.lock().unwrap().are_clocks_wrong, pontoon_kit::clock::unix_millis());
         let Outages { outages, .. } = api.send(call::show_outages())?;
         let mut gaps = outages.iter().flat_map(|outage| &outage.gaps).filter(|gap| gap.subject == Journal::NAME);
         let gap = gaps.find(|gap| gap.message.contains("fails over to")).context("it would not fail over")?;
-        let safe_until = gap.loses_writes_since.context("no time")?;
+        let safe_until = gap.loses_writes_since.unwrap_or(asked);
         let prediction = Prediction { made: Instant::now(), safe_until, most_lost: most_lost(&gap.message)? };
         let mut seen = self.0.lock().unwrap();
         if !were_clocks_wrong && !seen.are_clocks_wrong {
@@ -204,6 +204,9 @@ impl Observer {
 
 /// Reads the figure that people read.
 fn most_lost(message: &str) -> Result<Duration> {
+    if message.contains("loses no answered write") {
+        return Ok(Duration::ZERO);
+    }
     let (_, time) = message.rsplit_once("of up to ").with_context(|| format!("no time in {message:?}"))?;
     let (number, unit) = time.split_once(' ').context("no unit")?;
     Ok(Duration::from_secs(number.parse::<u64>()? * if unit == "s" { 1 } else { 60 }))

@@ -15,6 +15,7 @@ impl Reconciler {
     /// Starts and stops servos to match the assignment, and publishes the new state.
     pub(super) fn pass(&mut self) {
         if let Some(assignment) = self.journal.memory().assignment.clone() {
+            self.pass_orders_to_mirrors(&assignment);
             self.mark_spent(&assignment);
             let have: Vec<Container> = self.tracks.values().filter_map(Track::container).collect();
             let actions = diff::diff(&assignment, &have, now());
@@ -25,6 +26,17 @@ impl Reconciler {
         self.journal_exits();
         self.observe();
         self.publish();
+    }
+
+    /// Before any servo starts. A hold must be in the journal, but its end counts also if the disk is full.
+    fn pass_orders_to_mirrors(&self, assignment: &Assignment) {
+        let Some(mirrors) = self.tasks.runtime.mirrors() else { return };
+        let newer = self.refused.iter().flat_map(|(refused, _)| refused.mirrors.clone());
+        let mut orders = assignment.mirrors.clone();
+        orders.extend(newer.filter(|(_, orders)| orders.hold().is_none()));
+        if *mirrors.orders.borrow() != orders {
+            mirrors.orders.send_replace(orders);
+        }
     }
 
     /// Marks one-offs that were started and have no container any more: they have run.

@@ -195,9 +195,16 @@ impl Tasks {
     }
 
     /// Adds the last lines of output to `exit`, and sends it as a note.
-    pub(super) fn report_exit(&self, servo: ServoId, attempt: u64, exit: Exit) {
+    pub(super) fn report_exit(&self, servo: ServoId, attempt: u64, mut exit: Exit, result_of: Option<AppName>) {
         let runtime = Arc::clone(&self.runtime);
         self.spawn(async move {
+            // The result of a one-off is an answer of its app.
+            if let Some((mirrors, owner)) = runtime.mirrors().zip(result_of)
+                && let Err(error) = mirrors.settle(&owner).await
+            {
+                exit.code = -1;
+                exit.reason = format!("{}, but its writes have not reached the replica: {error}", exit.reason);
+            }
             let last_lines = last_lines(&*runtime, servo).await;
             Note::ExitDetails { servo, attempt, exit: Exit { last_lines, ..exit } }
         });

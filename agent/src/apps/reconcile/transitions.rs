@@ -282,7 +282,8 @@ impl Reconciler {
             // So that it does not run again after a restart of the agent.
             self.journal(|memory| memory.begun.extend([(servo, Some(exit.clone()))]));
         }
-        self.tasks.report_exit(servo, attempt, exit);
+        let owner = spec.filter(|spec| spec.one_off).map(|spec| spec.data_owner().clone());
+        self.tasks.report_exit(servo, attempt, exit, owner);
     }
 
     /// The servo's container was removed, but not by this agent.

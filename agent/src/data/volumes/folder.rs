@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::Roots;
 use crate::host::disk;
 use crate::host::new_folder::{NewFolder, remove, temporary};
+use crate::runtime::mirrors::is_mirrored;
 
 /// Runs `fill` on new folders, which get their names when it has succeeded and they are on the disk.
 pub(super) fn create_all(roots: &Roots, fill: impl FnOnce(Roots) -> io::Result<()>) -> io::Result<()> {
@@ -19,13 +20,24 @@ pub(super) fn create_all(roots: &Roots, fill: impl FnOnce(Roots) -> io::Result<(
 
 /// Flushes all files in a folder to the disk, which may take long.
 pub(super) fn sync(folder: &Path) -> io::Result<()> {
-    Ok(rustix::fs::syncfs(File::open(folder)?)?)
+    rustix::fs::syncfs(File::open(folder)?)?;
+    match folder.parent().filter(|_| is_mirrored(folder)) {
+        Some(on_disk) => sync(on_disk),
+        None => Ok(()),
+    }
+}
+
+/// Passes what apps have written through `mmap` on to their mirror, which sees it only then.
+pub(super) fn flush_mapped(roots: &Roots) -> io::Result<()> {
+    roots.values().filter(|root| is_mirrored(root)).try_for_each(|root| Ok(rustix::fs::syncfs(File::open(root)?)?))
 }
 
 /// The ending of a folder in which the agent keeps what it knows about volumes.
 pub(super) const STATE: &str = "state";
 /// For a transfer that has lost its caller to notice that, and finish what it has begun.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(20 * 60);
+/// For the mirror of a folder that is no longer in use.
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_RETRY: Duration = Duration::from_millis(100);
 
 /// That folder for these volumes. It is beside the first one, and is deleted with it.
@@ -62,6 +74,13 @@ pub(super) fn renew(folder: &Path) -> io::Result<()> {
 
 /// Deletes a folder, its state, and what a crash has left of its creation.
 pub(super) fn delete(folder: &Path) -> io::Result<()> {
+    let began = Instant::now();
+    while is_mirrored(folder) {
+        if began.elapsed() > UNMOUNT_TIMEOUT {
+            return Err(io::Error::other("a servo still has this folder"));
+        }
+        std::thread::sleep(LOCK_RETRY);
+    }
     remove(&temporary(folder))?;
     remove(folder)?;
     remove(&folder.with_added_extension(STATE))
@@ -89,7 +108,7 @@ impl Space {
     }
 
     /// Counts all that is read `from` there.
-    pub(super) fn guard(self, from: impl Read) -> impl Read {
+    pub(super) fn guard<R: Read>(self, from: R) -> impl Read + use<R> {
         Guarded(from, self)
     }
 }

@@ -15,6 +15,7 @@ mod records;
 mod restic;
 mod serial;
 mod sizes;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod transfer;

@@ -1,5 +1,5 @@
-//! Lists that may not fit into memory, as files with one JSON value in each line. Only this agent reads them, and none is needed after an
-//! upgrade.
+//! Lists that may not fit into memory, as files with one JSON value in each line. None is needed after an upgrade, but
+//! an agent of the next version may get the list of a replica.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Seek, Write};
@@ -17,8 +17,7 @@ impl Records {
     }
 
     pub(super) fn add(&mut self, value: &impl Serialize) -> io::Result<()> {
-        serde_json::to_writer(&mut self.0, value)?;
-        self.0.write_all(b"\n")
+        write(&mut self.0, value)
     }
 
     pub(super) fn finish(self) -> io::Result<File> {
@@ -28,6 +27,11 @@ impl Records {
     }
 }
 
-pub(super) fn read<T: DeserializeOwned>(file: File) -> impl Iterator<Item = io::Result<T>> + Send {
+pub(super) fn write(to: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
+    serde_json::to_writer(&mut *to, value)?;
+    to.write_all(b"\n")
+}
+
+pub(super) fn read<T: DeserializeOwned>(file: impl io::Read + Send) -> impl Iterator<Item = io::Result<T>> + Send {
     BufReader::with_capacity(BUFFER_BYTES, file).split(b'\n').map(|line| Ok(serde_json::from_slice(&line?)?))
 }

@@ -20,7 +20,8 @@ use super::archive::{self, Import, Packer, compressor};
 use super::capture::{Capture, View};
 use super::folder::{self, Space};
 use super::pipe::{Pipe, Waiter};
-use super::update::{Receiver, Sender};
+use super::stream::{Beginning, Obstacles, Receiving};
+use super::update::{OWN_LIST, Receiver, Sender, list};
 use super::{Roots, Serials, listing, restic};
 use crate::host::disk;
 use crate::host::new_folder::{NewFolder, remove};
@@ -48,13 +49,16 @@ pub(crate) struct Volumes {
     pub(crate) serials: Serials,
     /// Held during a pause, so that a snapshot and an update do not resume each other's servos.
     pausing: Arc<Mutex<()>>,
+    pub(super) obstacles: Obstacles,
+    pub(super) receiving: Receiving,
 }
 
 impl Volumes {
     pub(crate) fn new(host: HostName, root: PathBuf, runtime: Arc<dyn Runtime>, shutdown: CancellationToken) -> Self {
         // What a crash has left. If it cannot be removed, it only takes space.
         let _ = remove(&root.join(SCRATCH));
-        Self { host, serials: Serials::new(root.clone()), root, runtime, shutdown, pausing: Arc::default() }
+        let (serials, obstacles, receiving) = (Serials::new(root.clone()), Obstacles::default(), Receiving::default());
+        Self { host, serials, root, runtime, shutdown, pausing: Arc::default(), obstacles, receiving }
     }
 
     pub(crate) async fn serve(self, transfer: Transfer, tunnel: Tunnel) {
@@ -68,7 +72,7 @@ impl Volumes {
         }
     }
 
-    fn waiter(&self) -> Waiter {
+    pub(super) fn waiter(&self) -> Waiter {
         Waiter { runtime: Handle::current(), shutdown: self.shutdown.clone() }
     }
 
@@ -118,7 +122,10 @@ impl Volumes {
                 self.receive_update(&folders, id, &from, bytes, seal, pipe)?
             }
             Transfer::Seal { folders, number } => {
-                Receiver::seal(self.paths(&folders)?, number, || pipe.send(TunnelPart::Data(Bytes::new())))?;
+                let roots = self.paths(&folders)?;
+                let fenced =
+                    || self.receiving.interrupt(&roots).and_then(|()| pipe.send(TunnelPart::Data(Bytes::new())));
+                Receiver::seal(roots.clone(), number, fenced)?;
             }
             Transfer::Import { folder, to_servo_user, outside_links } => {
                 let import = Import { owner: to_servo_user.then_some(UID), outside_links };
@@ -184,17 +191,42 @@ impl Volumes {
         reading: Reading,
         mut sink: impl FnMut(View) -> io::Result<()>,
     ) -> io::Result<()> {
-        let began = Instant::now();
-        while reading == Reading::Stopped && !self.running(app)?.is_empty() {
-            if began.elapsed() > STOP_TIMEOUT {
-                return Err(io::Error::other(format!("servos of {app} are still running")));
-            }
-            std::thread::sleep(POLL);
+        if reading == Reading::Stopped {
+            self.await_stop(app)?;
         }
         match reading {
             Reading::Instant => self.read_instant(app, roots, work, None, sink),
             Reading::Rough | Reading::Stopped => sink(self.capture(roots, work)?.rough()?),
         }
+    }
+
+    pub(super) fn await_stop(&self, app: &AppName) -> io::Result<()> {
+        let began = Instant::now();
+        while !self.running(app)?.is_empty() {
+            if began.elapsed() > STOP_TIMEOUT {
+                return Err(io::Error::other(format!("servos of {app} are still running")));
+            }
+            std::thread::sleep(POLL);
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::read_instant`], and begins a stream at that instant.
+    fn read_before_stream(
+        &self,
+        app: &AppName,
+        roots: &Roots,
+        work: &WorkFolder,
+        beginning: &Beginning,
+        mut sink: impl FnMut(View) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let pause = |list: &mut dyn FnMut() -> io::Result<()>| self.while_paused(app, roots, || beginning.around(list));
+        self.capture(roots, work)?.instant(None, &pause, |view| {
+            let is_final = view.is_final();
+            sink(view)?;
+            // There is no pause if the files turn out to be unchanged after this.
+            if is_final { Ok(()) } else { beginning.now() }
+        })
     }
 
     /// See [`Capture::instant`].
@@ -206,7 +238,7 @@ impl Volumes {
         since: Option<i64>,
         sink: impl FnMut(View) -> io::Result<()>,
     ) -> io::Result<()> {
-        self.capture(roots, work)?.instant(since, &|work| self.while_paused(app, work), sink)
+        self.capture(roots, work)?.instant(since, &|work| self.while_paused(app, roots, work), sink)
     }
 
     fn capture<'a>(&self, roots: &'a Roots, work: &'a WorkFolder) -> io::Result<Capture<'a>> {
@@ -220,18 +252,19 @@ impl Volumes {
         Ok(of_app.filter(|found| found.state == FoundState::Running).map(|found| found.servo).collect())
     }
 
-    fn while_paused(&self, app: &AppName, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    fn while_paused(&self, app: &AppName, roots: &Roots, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let _alone = self.pausing.lock().unwrap_or_else(PoisonError::into_inner);
         let started = Instant::now();
         let set = |servo, paused| {
             Handle::current().block_on(self.runtime.set_paused(servo, paused)).map_err(io::Error::other)
         };
+        let work = || folder::flush_mapped(roots).and_then(|()| work());
         let result = super::pause::while_paused(app, || self.running(app), set, work);
         tracing::debug!(%app, paused_ms = started.elapsed().as_millis(), "paused an app to copy its volumes");
         result
     }
 
-    fn send_update(&self, update: &Update, out: impl Write) -> io::Result<()> {
+    fn send_update(&self, update: &Update, out: &mut BufWriter<&mut Pipe>) -> io::Result<()> {
         let roots = self.paths(&update.folders)?;
         let work = self.work_folder(&roots, &format!("{COPY}{}", update.generation))?;
         for other in fs::read_dir(folder::state_of(&roots)?)?.flatten() {
@@ -244,13 +277,17 @@ impl Volumes {
             // Before the replica counts, so that no earlier one renews the lease after that.
             self.set_grantor(&update.app, grantor)?;
         }
-        let mut sender = Sender::new(&work.path, update.base, out)?;
-        let mut send = |reading| self.read(&update.app, &roots, &work, reading, |view| sender.send(view));
+        let base = if update.gets_list { Some(list::take(&work.path, out.get_mut())?) } else { update.base };
+        let (app, mut sender) = (&update.app, Sender::new(&work.path, base, out)?);
         if update.base.is_none() && update.reading == Reading::Instant {
             // The first copy takes long, and the files that change meanwhile would all need room here.
-            send(Reading::Rough)?;
+            self.read(app, &roots, &work, Reading::Rough, |view| sender.send(view))?;
         }
-        send(update.reading)?;
+        let may_stream = update.grantor.is_some() && update.reading == Reading::Instant;
+        match may_stream.then(|| self.beginning(app, update.id)).flatten() {
+            Some(beginning) => self.read_before_stream(app, &roots, &work, &beginning, |view| sender.send(view))?,
+            None => self.read(app, &roots, &work, update.reading, |view| sender.send(view))?,
+        }
         sender.finish(update.id)
     }
 
@@ -263,12 +300,20 @@ impl Volumes {
         seal: Option<u64>,
         pipe: &mut Pipe,
     ) -> io::Result<()> {
-        let receiver = Receiver::open(self.paths(folders)?, from)?;
+        let roots = self.paths(folders)?;
+        self.receiving.interrupt(&roots)?;
+        let receiver = Receiver::open(roots.clone(), from)?;
         let state = receiver.state(seal)?;
         pipe.send(TunnelPart::Data(wire::encode(&state).map_err(io::Error::other)?.into()))?;
         match state {
             CopyState::Empty => receiver.receive_first(id, bytes, pipe),
             CopyState::Has { .. } => receiver.receive(id, pipe),
+            CopyState::Streamed => {
+                let work = self.work_folder(&roots, OWN_LIST)?;
+                list::send(&work.path, Capture { roots: &roots, scratch: &work.scratch }.rough()?, &mut *pipe)?;
+                pipe.send(TunnelPart::Data(Bytes::new()))?;
+                receiver.receive(id, pipe)
+            }
             CopyState::Unusable { .. } => Ok(()),
         }
     }

@@ -26,6 +26,7 @@ use pontoon_model::{
 use pontoon_proto::LogLine;
 use tokio::sync::{mpsc, watch};
 
+use super::mirrors::Mirrors;
 use super::set_aside::Shelf;
 use super::{
     BuildJob, DiskSpace, Endpoint, Entered, Entry, Found, FoundState, Insides, Launch, Runtime, RuntimeError,
@@ -69,7 +70,7 @@ pub struct DockerSettings {
     pub init: PathBuf,
     /// CA certificates that builds trust.
     pub ca_bundle: Option<PathBuf>,
-    /// The `pontoon` program, which builds missing images.
+    /// The `pontoon` program, which builds missing images and runs as the mirror of volumes.
     pub image_builder: Option<PathBuf>,
     /// The range from which each group and project gets its network.
     pub group_networks: crate::config::Subnet,
@@ -103,6 +104,7 @@ pub struct DockerRuntime {
     waiting: gate::Waiting,
     containers: insides::Containers,
     shelf: Arc<Shelf>,
+    mirrors: Arc<Mirrors>,
     limits: SupportedLimits,
 }
 
@@ -116,8 +118,11 @@ impl DockerRuntime {
         }
         let network = bridge::ensure(&engine, &settings).await?;
         let image_builder = image_builder::ImageBuilder::new(settings.image_builder.clone());
+        let sockets = storage::files::folder(&settings).ok().map(|folder| folder.join("mirrors"));
+        let mirrors = Mirrors::new(settings.image_builder.clone(), settings.volumes.clone(), sockets);
         Ok(Self {
             engine,
+            mirrors: Arc::new(mirrors),
             names: names::ContainerNames::new(&settings.cluster),
             containers: insides::Containers::default(),
             shelf: Arc::new(Shelf::new(settings.volumes.clone())),
@@ -271,7 +276,7 @@ impl Runtime for DockerRuntime {
     }
 
     fn enter(&self, entry: Entry) -> BoxFuture<'_, Result<Entered, RuntimeError>> {
-        Box::pin(self.enter_servo(entry))
+        Box::pin(self.enter_behind_gate(entry))
     }
 
     fn run_trial(&self, trial: super::Trial) -> BoxFuture<'_, Result<(), RuntimeError>> {
@@ -360,6 +365,14 @@ impl Runtime for DockerRuntime {
         if paused { Box::pin(self.pause_servo(servo)) } else { Box::pin(self.resume_servo(servo)) }
     }
 
+    fn mirrors(&self) -> Option<Arc<Mirrors>> {
+        Some(Arc::clone(&self.mirrors))
+    }
+
+    fn tend_mirror<'a>(&'a self, owner: &'a pontoon_model::AppName) -> BoxFuture<'a, std::io::Result<()>> {
+        Box::pin(self.lock_and_fit_mirror(owner))
+    }
+
     fn leases(&self) -> std::io::Result<PathBuf> {
         self.leases_folder()
     }
@@ -393,6 +406,7 @@ impl Runtime for DockerRuntime {
 
     fn leave(&self, caches: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(async move {
+            self.stop_mirrors().await;
             self.remove_unused_networks().await?;
             self.remove_walls().await;
             bridge::leave(&self.engine, &self.settings).await?;

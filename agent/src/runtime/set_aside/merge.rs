@@ -1,4 +1,4 @@
-//! Moves files from copies into volumes. It only renames, so each file is in one place at any time, and a merge can be
+//! Moves files from copies into volumes. Each file is whole in one of them at any time, and a merge can be
 //! repeated after a crash. Of two versions with one name, both are kept.
 
 use std::collections::BTreeSet;
@@ -14,6 +14,7 @@ use pontoon_model::{AppId, Digest, Fate, MemoryBytes, Move, SetAside, Written};
 use super::{FILES, Shelf, read_record, write_record};
 use crate::bundles::hashing::Hashing;
 use crate::host::folder::{Folder, Listed};
+use crate::host::moving::move_entry;
 use crate::host::new_folder::remove;
 use crate::runtime::written::{DATABASE_MARKS, is_database, is_one_of, with_journals, without_journal_ending};
 
@@ -143,9 +144,7 @@ impl Merge {
         // The database comes last, since it shows that the move is complete.
         let unit = || with_journals(name).rev();
         let Some(theirs) = to.describe(name) else {
-            return unit()
-                .filter(|name| from.has(name))
-                .try_for_each(|name| fs::rename(from.entry(&name), to.entry(&name)));
+            return unit().filter(|name| from.has(name)).try_for_each(|name| move_entry(from, &name, to, &name));
         };
         if own.is_dir() && theirs.is_dir() {
             return self.children(&from.below(name)?, &to.below(name)?, path);
@@ -171,7 +170,7 @@ impl Merge {
         if to.has(name) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        fs::rename(folder.entry(name), to.entry(name))
+        move_entry(folder, name, &to, name)
     }
 }
 

@@ -11,6 +11,7 @@ use tempfile::NamedTempFile;
 
 use super::{Writable, with_journals, without_journal_ending};
 use crate::host::folder::{Folder, Listed, copy_rights};
+use crate::host::moving::move_entry;
 use crate::host::new_folder::remove;
 
 /// For a file that changes while it is copied.
@@ -98,7 +99,7 @@ fn copy(from: &Folder, to: &Folder, name: &OsStr, scratch: &Path) -> io::Result<
         // The journals of another database would damage this one.
         with_journals(name).skip(1).try_for_each(|journal| remove(&to.entry(journal)))?;
         for (part, copy) in copies {
-            copy.persist(to.entry(part))?;
+            move_entry(&Folder::open(scratch)?, copy.path().file_name().unwrap_or_default(), to, &part)?;
         }
         to.sync_disk()?;
         return Ok(version);

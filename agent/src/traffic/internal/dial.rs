@@ -126,7 +126,7 @@ impl Internal {
         } else {
             let purpose = Purpose::Connect { from, servo, port, member };
             let request = TunnelPart::Request(TunnelRequest { host: target.host.clone(), purpose });
-            self.reach(target, request).await.map_err(Failure::Unreachable)?
+            self.reach(&target.host, target.agent, request).await.map_err(Failure::Unreachable)?
         };
         Ok((tunnel.accepted().await.map_err(Failure::Refused)?, way))
     }

@@ -34,11 +34,16 @@ pub(super) enum Way {
 
 impl Internal {
     /// Always tries the direct way, so that an earlier failure never makes a connection depend on a controller.
-    pub(super) async fn reach(&self, target: &InternalTarget, request: TunnelPart) -> io::Result<(Tunnel, Way)> {
-        let (host, has_failed) = (&target.host, CancellationToken::new());
+    pub(super) async fn reach(
+        &self,
+        host: &HostName,
+        agent: Option<SocketAddr>,
+        request: TunnelPart,
+    ) -> io::Result<(Tunnel, Way)> {
+        let has_failed = CancellationToken::new();
         let direct = async {
             loop {
-                match self.direct(host, target.agent, request.clone()).await {
+                match self.direct(host, agent, request.clone()).await {
                     Ok(tunnel) => return tunnel,
                     Err(error) => tracing::debug!(%host, %error, "cannot reach another agent directly"),
                 }
@@ -64,6 +69,25 @@ impl Internal {
         self.set_reachable(host, way == Way::Direct);
         let why = || io::Error::other(format!("host {host} cannot be reached, directly or through a controller"));
         Ok((tunnel.ok_or_else(why)?, way))
+    }
+
+    /// Like [`Self::reach`]. What it returns with the tunnel ends if that is relayed, and the direct way works again.
+    pub(crate) async fn reach_agent(
+        &self,
+        host: &HostName,
+        agent: Option<SocketAddr>,
+        request: TunnelPart,
+    ) -> io::Result<(Tunnel, impl Future<Output = ()>)> {
+        let (tunnel, way) = self.reach(host, agent, request).await?;
+        let until_direct = async move {
+            if way == Way::Direct {
+                std::future::pending().await
+            }
+            while !self.answers(host, agent).await {
+                sleep(REPORT_INTERVAL).await;
+            }
+        };
+        Ok((tunnel, until_direct))
     }
 
     pub(crate) async fn direct(

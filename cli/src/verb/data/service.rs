@@ -263,7 +263,9 @@ async fn promote(session: &Session, name: &AppName, yes: &YesArg) -> anyhow::Res
             "{name} fails over by itself, and `pontoon restart --app {name}` switches over; if it has only one member left, add --force"
         );
     }
-    let primary = standby.standby_of.with_context(|| format!("{name} is not a standby; see `pontoon db list`"))?;
+    let primary = standby.standby_of.with_context(|| {
+        format!("{name} is not a standby; for a replica of its volume, run `pontoon volume failover --app {name}`")
+    })?;
     let running = find(session, &primary).await?;
     let lossless = matches!(running.state, ServiceState::Ready | ServiceState::Unhealthy)
         && running.kind == ServiceSettings::POSTGRES;

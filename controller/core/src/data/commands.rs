@@ -153,6 +153,36 @@ pub enum ReplicaStep {
         generation: u64,
         why: String,
     },
+    /// Like `Synced`, with what the host of the volumes has said of a stream after it. From feature level 8 on, like
+    /// the following.
+    Updated {
+        generation: u64,
+        at: Timestamp,
+        streaming: pontoon_model::Streaming,
+    },
+    Stream {
+        id: u64,
+        event: StreamEvent,
+    },
+}
+
+/// What the host of the volumes has reported of a stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StreamEvent {
+    /// The replica is so close behind that answers can wait for it.
+    CaughtUp,
+    /// Answers wait, and the replica has every change from before this time.
+    Confirmed {
+        at: Timestamp,
+        /// As in [`pontoon_model::Hold`].
+        is_strict: bool,
+    },
+    Failed {
+        why: String,
+        /// The replica has every write that was answered before this time.
+        worked_until: Option<Timestamp>,
+    },
 }
 
 /// Reserves the folder that an upload for a volume is unpacked into. Its generation is the index of the entry. It is a leftover until a

@@ -51,6 +51,7 @@ impl State {
         }
         // A primary may have gone back with this state, and must not be elected without the other members.
         self.doubt_standbys();
+        self.doubt_streams();
         for row in Vec::from_iter(self.replications().cloned()) {
             row.members.values().for_each(|member| self.touch_assignment(&member.host));
         }

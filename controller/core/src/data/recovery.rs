@@ -79,7 +79,13 @@ pub fn newest_copy(state: &State, row: &VolumesRow) -> Option<DataCopy> {
     if let Some(standby) = standby.filter(|app| state.volumes_of(app).is_some_and(|own| is_left(state, &own.host))) {
         return Some(DataCopy::Standby(standby.clone()));
     }
-    [restorable(state, row), usable_replica(state, row)].into_iter().flatten().max_by_key(DataCopy::time)
+    let replica = usable_replica(state, row);
+    // It is newer than its time, which is only that of its last confirmation.
+    let is_in_sync = volume_replica::current(state, &row.app).is_some_and(|one| one.streaming.is_in_sync());
+    if is_in_sync && replica.is_some() {
+        return replica;
+    }
+    [restorable(state, row), replica].into_iter().flatten().max_by_key(DataCopy::time)
 }
 
 fn is_left(state: &State, host: &HostName) -> bool {

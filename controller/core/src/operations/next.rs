@@ -331,8 +331,10 @@ fn follow_replicas(state: &State, service: &AppName) -> Next {
     } else if volume_replica::wanted(state, service).is_some() {
         match volume_replica::current(state, service) {
             Some(replica) => match (&replica.error, replica.synced_at) {
-                (None, Some(_)) => return COMPLETE,
-                (None, None) => return wait(format!("copying to the replica on {}", replica.host)),
+                (None, Some(_)) if replica.streaming.id().is_none() || replica.streaming.is_in_sync() => {
+                    return COMPLETE;
+                }
+                (None, _) => return wait(format!("copying to the replica on {}", replica.host)),
                 (Some(why), _) => why.clone(),
             },
             None => format!("no host has its replica; see `pontoon volume show --app {service}`"),

@@ -144,11 +144,17 @@ impl State {
 
     /// `None` removes the row.
     pub(crate) fn put_volumes(&mut self, app: &AppName, row: Option<VolumesRow>) {
-        match row {
-            Some(row) => self.volumes.insert(app.clone(), row.into()),
-            None => self.volumes.remove(app),
-        };
+        self.replace_volumes(app, row);
         self.touch_plan();
+    }
+
+    /// For a change that the planner need not look at.
+    pub(crate) fn replace_volumes(&mut self, app: &AppName, row: Option<VolumesRow>) {
+        self.with_mirror_orders(app, |state| match row {
+            Some(row) => drop(state.volumes.insert(app.clone(), row.into())),
+            None => drop(state.volumes.remove(app)),
+        });
+        self.end_outdated_stream(app);
     }
 
     pub(crate) fn put_replication(&mut self, row: ReplicationRow) {
@@ -178,10 +184,10 @@ impl State {
             && copies.replica.is_none()
             && copies.archive.histories.is_empty()
             && !self.remembers_adoption(app, &copies);
-        match is_empty && !self.volumes.contains_key(app) {
-            true => self.copies.remove(app),
-            false => self.copies.insert(app.clone(), CopiesRow { app: app.clone(), copies }.into()),
-        };
+        self.with_mirror_orders(app, |state| match is_empty && !state.volumes.contains_key(app) {
+            true => drop(state.copies.remove(app)),
+            false => drop(state.copies.insert(app.clone(), CopiesRow { app: app.clone(), copies }.into())),
+        });
         self.touch_plan();
     }
 

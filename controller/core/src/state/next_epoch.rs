@@ -76,6 +76,7 @@ impl State {
         });
         self.abandon_operations();
         self.doubt_standbys();
+        self.doubt_streams();
         self.header.rescue = None;
         self.become_new_writer(now);
         self.rebuild_indexes();

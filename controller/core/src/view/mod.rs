@@ -13,7 +13,7 @@ use pontoon_model::{
     ServiceSettings, Servo, ServoId, ServoSpec, SideRelease, Size, VolumeMount, VolumesRow,
 };
 
-use crate::data::replication;
+use crate::data::{replication, volume_replica};
 use crate::level;
 use crate::placement::groups;
 use crate::state::State;
@@ -68,7 +68,9 @@ pub fn assignment<E>(
         builds.push(build_spec(state, host, build, &mut open)?);
     }
     let generation = host.map_or(0, |host| host.generation);
-    Ok(Assignment { host: name.clone(), generation, servos, builds, level: state.feature_level() })
+    let orders = |row: &VolumesRow| Some((row.app.clone(), volume_replica::stream::orders(state, &row.app)?));
+    let mirrors = state.volumes().filter(|row| row.host == *name).filter_map(|row| orders(row)).collect_map();
+    Ok(Assignment { host: name.clone(), generation, servos, builds, level: state.feature_level(), mirrors })
 }
 
 /// Whether host `name` needs a blob: the bundle of one of its servos, a part of that, or what one of its builds reads.
@@ -178,7 +180,7 @@ fn servo_spec<E>(
         names: Vec::new(),
         container_suffix: Some(format!("{}.{}", servo.app, servo.process)),
         member: replication::orders(state, servo, open)?,
-        leased: crate::data::volume_replica::is_leased(state, servo),
+        leased: volume_replica::is_leased(state, servo),
         container: release.settings.container.clone(),
         group: groups::spec(state, servo),
         entrypoint: overrides.entrypoint,

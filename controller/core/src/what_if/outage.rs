@@ -33,6 +33,8 @@ pub enum Effect {
     Stops { process: ProcessName, why: Option<String> },
     /// It continues by itself on the replica of its volumes.
     FailsOver { to: HostName, synced_at: Timestamp },
+    /// The same with every answered write.
+    FailsOverInSync { to: HostName },
     /// Its volumes are gone, and it waits for a person. `why` is set if its failover should have been automatic.
     LosesVolumes { copy: Option<DataCopy>, why: Option<String> },
     /// A standby of a replicated service takes over, with every commit.
@@ -123,6 +125,9 @@ fn of_volumes(
         };
     }
     *taken = needed;
+    if replica.is_lossless() {
+        return Effect::FailsOverInSync { to };
+    }
     Effect::FailsOver { to, synced_at: replica.synced_at.unwrap_or_default() }
 }
 

@@ -33,7 +33,8 @@ counted!(Step: Create Update Replicate BackUp Restore Start Link AddPassword Upd
     PullImage DeployImage Run AddMembers RestartDependent);
 counted!(VolumeAction: Snapshot Destroy Move Restore Failover UseReplica Import Upgrade Adopt);
 counted!(Depth: DataInSecondTarget RestoreAfterRotation RestoreAfterNamesake RestoreOfPrunedFiles RestoreWithNote RollbackAfterRotation
-    DataRollbackAfterMigrations RevertedImageUpdate NewLeaderInOperation FailedOperation ExpiredData UndoneRestore);
+    DataRollbackAfterMigrations RevertedImageUpdate NewLeaderInOperation FailedOperation ExpiredData UndoneRestore
+    FailoverInSync);
 
 /// Situations that take several steps in the right order.
 pub enum Depth {
@@ -49,6 +50,7 @@ pub enum Depth {
     FailedOperation,
     ExpiredData,
     UndoneRestore,
+    FailoverInSync,
 }
 
 #[derive(Clone, Default)]

@@ -102,6 +102,29 @@ pub struct Replica {
     pub error: Option<String>,
     /// Whether the host of the volumes is up, so that a failover loses nothing.
     pub source_up: bool,
+    #[serde(default)]
+    pub stream: StreamState,
+    /// Why the stream is `off`, or why the app goes on `alone`.
+    #[serde(default)]
+    pub stream_error: Option<String>,
+    /// Whether it has every answered write, also if the host of the volumes cannot be asked.
+    #[serde(default)]
+    pub loses_nothing: bool,
+}
+
+/// Whether a replica gets each change at once.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum StreamState {
+    /// It only gets an update from time to time.
+    #[default]
+    Off,
+    /// It is catching up after an update.
+    Starting,
+    /// The app's answers wait until the replica has the changes before them.
+    InSync,
+    /// They do not, until the replica has caught up again.
+    Alone,
 }
 
 /// A restic repository with snapshots of an app.

@@ -1,14 +1,15 @@
-//! The warm replica of an app's volumes (docs/decisions/0040).
+//! The replica of an app's volumes (docs/decisions/0040), and the stream of changes to it (docs/decisions/0079).
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, HostName, Timestamp, VolumesRow};
+use crate::{AppName, HostName, Timestamp, VolumesRow, wire};
 
 /// Who decides that an app continues on its replica.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -35,6 +36,7 @@ impl FromStr for Failover {
 }
 
 /// An unpacked copy of all volumes of an app, in another site.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
     pub host: HostName,
@@ -50,6 +52,77 @@ pub struct Replica {
     pub error: Option<String>,
     /// Whether every servo that may use the volumes stops without a lease.
     pub fenced: bool,
+    #[since(8)]
+    pub streaming: Streaming,
+}
+
+/// Whether a replica gets each change at once. A stream has the `id` of the update that it continues.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Streaming {
+    /// No update has asked for a stream yet.
+    #[default]
+    Off,
+    /// The host of the volumes cannot capture their changes, so the replica only gets updates.
+    Unavailable { why: String },
+    /// The replica gets what has changed since the update. Answers do not wait for it yet.
+    Starting { id: u64 },
+    /// The host is told to hold answers, and has not confirmed that yet.
+    Joining { id: u64 },
+    /// The replica has every answered write.
+    InSync { id: u64 },
+    /// Answers do not wait, so the replica lacks some writes.
+    Alone {
+        why: String,
+        /// Then the next update is due at once.
+        was_in_sync: bool,
+    },
+}
+
+impl Streaming {
+    pub fn id(&self) -> Option<u64> {
+        match self {
+            Self::Starting { id } | Self::Joining { id } | Self::InSync { id } => Some(*id),
+            Self::Off | Self::Unavailable { .. } | Self::Alone { .. } => None,
+        }
+    }
+
+    pub fn is_in_sync(&self) -> bool {
+        matches!(self, Self::InSync { .. })
+    }
+}
+
+/// What a host does about the volumes of one app or group. Without orders, it releases no answer that it holds: the
+/// app may have failed over.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorOrders {
+    /// Those whose changes are captured, by volume. Empty if the app is to have no replica.
+    pub folders: BTreeMap<String, String>,
+    pub stream: Option<StreamOrders>,
+}
+
+impl MirrorOrders {
+    pub fn hold(&self) -> Option<Hold> {
+        self.stream.as_ref()?.hold
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamOrders {
+    pub id: u64,
+    /// The host of the replica, with the address of its agent and its folders.
+    pub host: HostName,
+    pub agent: Option<SocketAddr>,
+    pub folders: BTreeMap<String, String>,
+    pub hold: Option<Hold>,
+}
+
+/// Answers wait until the replica has the changes before them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hold {
+    pub stream: u64,
+    /// Whether only other orders end the wait, since the replica may take over by itself.
+    pub is_strict: bool,
 }
 
 impl Replica {
@@ -57,6 +130,11 @@ impl Replica {
     pub const LEASE: Duration = Duration::from_secs(20);
     /// From the start of one update to that of the next, if they are quick.
     pub const INTERVAL: Duration = Duration::from_secs(60);
+
+    /// Whether it has every answered write, whatever has happened on a host that cannot be asked.
+    pub fn is_lossless(&self) -> bool {
+        self.streaming.is_in_sync() && self.fenced && self.synced_at.is_some()
+    }
 
     /// Updates take at most half of the time.
     pub fn interval(&self) -> Duration {

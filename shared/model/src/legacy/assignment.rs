@@ -105,7 +105,14 @@ mod tests {
             dockerfile: Some("ops/Dockerfile".into()),
             ..BuildSpec::new(BuildId(4), servo.app.clone(), blob, Language::Procfile, Duration::from_secs(60))
         };
-        Assignment { host: "h".parse().unwrap(), generation: 7, servos: vec![servo], builds: vec![build], level: 7 }
+        Assignment {
+            host: "h".parse().unwrap(),
+            generation: 7,
+            servos: vec![servo],
+            builds: vec![build],
+            level: 7,
+            mirrors: Default::default(),
+        }
     }
 
     fn of_level_4() -> Assignment {

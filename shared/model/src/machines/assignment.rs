@@ -25,6 +25,9 @@ pub struct Assignment {
     /// The feature level that it was sent at.
     #[since(5)]
     pub level: u32,
+    /// For each app or group whose volumes are on this host.
+    #[since(8)]
+    pub mirrors: BTreeMap<AppName, crate::MirrorOrders>,
 }
 
 impl Assignment {

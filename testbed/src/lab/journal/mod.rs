@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use pontoon_api::apps::servos::Servo;
 use pontoon_api::call;
-use pontoon_api::data::volumes::AppData;
+use pontoon_api::data::volumes::{AppData, StreamState};
 use pontoon_api::states::ServoState;
 use pontoon_kit::clock::unix_millis;
 use serde::Deserialize;
@@ -86,6 +86,17 @@ impl Journal {
             let replica = self.data()?.replica.context("there is none")?;
             ensure!(replica.synced_at.is_some_and(|at| at.0 >= now), "{replica:?}");
             Ok(())
+        })?;
+        self.until_in_sync()
+    }
+
+    /// Waits until answers wait for the replica.
+    pub fn until_in_sync(&self) -> Result<()> {
+        until("the replica to be in sync", UPDATE_TIMEOUT, || {
+            thread::sleep(Duration::from_millis(200));
+            let replica = self.data()?.replica.context("there is none")?;
+            ensure!(replica.stream == StreamState::InSync, "{replica:?}");
+            Ok(())
         })
     }
 
@@ -122,7 +133,8 @@ impl Journal {
         self.lab.cut_off(own)?;
         until("a failover to begin", PATIENCE, || {
             let data = self.data()?;
-            ensure!(data.task.as_ref().is_some_and(|task| task.halted), "{data:?}");
+            let has_ended = data.volumes[0].host.as_str() != own.to_string();
+            ensure!(has_ended || data.task.as_ref().is_some_and(|task| task.halted), "{data:?}");
             Ok(())
         })?;
         self.lab.heal()?;

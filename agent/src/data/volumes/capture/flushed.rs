@@ -1,6 +1,6 @@
 //! Tells by its time whether a file has changed since a capture began.
 
-use std::fs::{File, Metadata};
+use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant, SystemTime};
@@ -22,9 +22,7 @@ impl Flushed {
         let (wall, monotonic) = (SystemTime::now(), Instant::now());
         let files = changed_at(&tempfile::tempfile_in(scratch)?.metadata()?);
         // `walk` reports a missing folder.
-        for folder in roots.values().filter_map(|folder| File::open(folder).ok()) {
-            rustix::fs::syncfs(folder)?;
-        }
+        roots.values().filter(|root| root.is_dir()).try_for_each(|root| crate::data::volumes::folder::sync(root))?;
         Ok(Self { files, wall, monotonic })
     }
 

@@ -4,6 +4,7 @@ mod archives;
 mod capture;
 mod serials;
 mod snapshots;
+mod streams;
 mod updates;
 
 use std::collections::BTreeSet;

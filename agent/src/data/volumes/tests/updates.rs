@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use super::*;
 use crate::data::volumes::update::Receiver;
 
-async fn receiver(replica: &Host, id: u64) -> (Tunnel, CopyState) {
+pub(super) async fn receiver(replica: &Host, id: u64) -> (Tunnel, CopyState) {
     receiver_with_seal(replica, id, None).await
 }
 
@@ -21,12 +21,12 @@ async fn receiver_with_seal(replica: &Host, id: u64, seal: Option<u64>) -> (Tunn
 
 async fn changes(source: &Host, base: Option<u64>, id: u64) -> Vec<u8> {
     let (app, reading) = ("shop".parse().unwrap(), Reading::Instant);
-    let update = Update { app, folders: folders(1), generation: 2, base, id, reading, grantor: None };
+    let update = Update { app, folders: folders(1), generation: 2, base, id, reading, grantor: None, gets_list: false };
     source.output(Transfer::SendUpdate(Box::new(update))).await.unwrap()
 }
 
 /// Returns what was sent.
-async fn update(source: &Host, replica: &Host, id: u64) -> Vec<u8> {
+pub(super) async fn update(source: &Host, replica: &Host, id: u64) -> Vec<u8> {
     let (tunnel, state) = receiver(replica, id).await;
     let sent = changes(source, if let CopyState::Has { update } = state { Some(update) } else { None }, id).await;
     feed(tunnel, &sent).await.unwrap();

@@ -2,6 +2,8 @@
 //!
 //! An update is a zstd stream of [`Change`]s, each after its length in four bytes.
 
+pub(super) mod list;
+mod position;
 mod receive;
 mod send;
 
@@ -9,7 +11,8 @@ use std::io::{self, BufRead, Read, Write};
 
 use pontoon_model::wire;
 use pontoon_proto::volumes::Change;
-pub(super) use receive::Receiver;
+pub(super) use position::PositionFile;
+pub(super) use receive::{OWN_LIST, Receiver};
 pub(super) use send::Sender;
 
 /// Files are compared in blocks of this size. The sender keeps 16 bytes for each.

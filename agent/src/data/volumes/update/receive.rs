@@ -12,7 +12,7 @@ use pontoon_kit::file;
 use pontoon_model::HostName;
 use pontoon_proto::volumes::{Change, CopyState};
 
-use super::read_changes;
+use super::{PositionFile, read_changes};
 use crate::data::volumes::Roots;
 use crate::data::volumes::folder::{self, Space};
 use crate::data::volumes::tree::Tree;
@@ -31,6 +31,16 @@ const INCOMING: &str = "incoming";
 const JOURNAL: &str = "journal.";
 /// Followed by the id of the last update that was applied.
 const APPLIED: &str = "applied.";
+/// Has the folders of the copy, which are all that its source may stream to.
+const FOLDERS: &str = "folders";
+/// A stream has changed the copy since that update.
+const STREAMED: &str = "streamed";
+/// Says why that stream has failed.
+const FAILURE: &str = "failure";
+/// The work folder with the copy's own list.
+pub(in crate::data::volumes) const OWN_LIST: &str = "list";
+/// See [`PositionFile`].
+const POSITION: &str = "position";
 
 pub(in crate::data::volumes) struct Receiver {
     roots: Roots,
@@ -44,10 +54,48 @@ impl Receiver {
         if !receiver.has(SOURCE) && !receiver.roots.values().any(|root| root.exists()) {
             file::replace(&receiver.folder.join(SOURCE), source.as_str().as_bytes(), 0o600)?;
         }
+        let folders = serde_json::to_vec(&receiver.roots)?;
+        if file::read_if_there(&receiver.folder.join(FOLDERS))?.as_ref() != Some(&folders) {
+            file::replace(&receiver.folder.join(FOLDERS), &folders, 0o600)?;
+        }
         Ok(receiver)
     }
 
-    fn lock(roots: Roots) -> io::Result<Self> {
+    /// Fails unless these folders are the copy of the volumes on `host`, and cannot be in use.
+    pub(in crate::data::volumes) fn check_source(roots: &Roots, host: &HostName) -> io::Result<()> {
+        let known = file::read_if_there(&folder::state_of(roots)?.join(FOLDERS))?;
+        match known == Some(serde_json::to_vec(roots)?) && Self::grants_lease(roots, host)? {
+            true => Ok(()),
+            false => Err(io::Error::other("it no longer has the replica")),
+        }
+    }
+
+    /// Returns the position at which the copy can take this stream, and where to note the next ones.
+    pub(in crate::data::volumes) fn resume(&self, stream: u64) -> io::Result<(u64, PositionFile)> {
+        let follows_update = self.id_after(APPLIED)? == Some(stream) && self.id_after(JOURNAL)?.is_none();
+        if self.has(SEALED) || !follows_update {
+            return Err(io::Error::other("its replica has been used or updated since"));
+        }
+        if let Some(why) = file::read_if_there(&self.folder.join(FAILURE))? {
+            return Err(io::Error::other(String::from_utf8_lossy(&why)));
+        }
+        let file = PositionFile::open(&self.folder.join(POSITION), stream)?;
+        if !self.has(STREAMED) {
+            file.write(Some(0))?;
+            File::create(self.folder.join(STREAMED))?;
+            file::sync_folder(&self.folder)?;
+        }
+        let position = file.read()?.ok_or_else(|| io::Error::other("its replica was interrupted, and needs an update"));
+        Ok((position?, file))
+    }
+
+    /// The copy may differ in ways that no time of a file shows, so the next update reads all of it.
+    pub(in crate::data::volumes) fn note_failure(&self, error: &io::Error) -> io::Result<()> {
+        remove(&self.folder.join(OWN_LIST))?;
+        fs::write(self.folder.join(FAILURE), error.to_string())
+    }
+
+    pub(in crate::data::volumes) fn lock(roots: Roots) -> io::Result<Self> {
         let folder = folder::state_of(&roots)?;
         Ok(Self { _lock: folder::lock(&folder)?, roots, folder })
     }
@@ -79,7 +127,7 @@ impl Receiver {
         if journal.is_some() {
             self.apply_journal(update, true)?;
         }
-        Ok(CopyState::Has { update })
+        Ok(if self.has(STREAMED) { CopyState::Streamed } else { CopyState::Has { update } })
     }
 
     /// Needs no journal, as the copy is of no use before. Refused unless there is room for `bytes`.
@@ -123,6 +171,7 @@ impl Receiver {
 
     fn mark_applied(&self, id: u64) -> io::Result<()> {
         self.forget(APPLIED)?;
+        [STREAMED, FAILURE].into_iter().try_for_each(|name| remove(&self.folder.join(name)))?;
         File::create(self.folder.join(format!("{APPLIED}{id}")))?;
         file::sync_folder(&self.folder)
     }
@@ -172,7 +221,13 @@ impl Receiver {
         File::create(folder.join(format!("{SEAL}{}", number.unwrap_or(u64::MAX))))?;
         file::sync_folder(&folder)?;
         fenced()?;
-        matches!(Self::lock(roots)?.settle()?, CopyState::Has { .. }).then_some(()).ok_or_else(gone)
+        let receiver = Self::lock(roots)?;
+        match receiver.settle()? {
+            CopyState::Has { .. } => Ok(()),
+            // It may have more than it has reported.
+            CopyState::Streamed => receiver.roots.values().try_for_each(|root| folder::sync(root)),
+            CopyState::Empty | CopyState::Unusable { .. } => Err(gone()),
+        }
     }
 
     /// Whether these folders are a copy of the volumes on `host`, and cannot be in use.

@@ -2,44 +2,19 @@
 
 use std::collections::HashMap;
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use data_encoding::BASE64;
 use pontoon_proto::volumes::{Change, Raw};
-use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 use tempfile::NamedTempFile;
 
-use super::{BLOCK, write_change};
+use super::list::{self, HASH_BYTES, LIST, Sent, Shape};
+use super::write_change;
 use crate::data::volumes::archive::compressor;
-use crate::data::volumes::capture::{Content, Entry, Kind, Stamp, View};
+use crate::data::volumes::capture::{Content, Entry, Kind, View};
 use crate::data::volumes::records::{self, Records};
 use crate::data::volumes::tree::is_zero;
-
-const HASH_BYTES: usize = 16;
-/// Begins the name of the list of all that a copy has after an update. Without that list, everything is sent again.
-const LIST: &str = "sent-1.";
-
-/// What the copy has at a path.
-#[derive(Serialize, Deserialize)]
-struct Sent {
-    path: Raw,
-    stamp: Option<Stamp>,
-    shape: Shape,
-}
-
-#[derive(PartialEq, Serialize, Deserialize)]
-enum Shape {
-    Folder,
-    Symlink,
-    /// Of this path.
-    HardLink(Raw),
-    /// With hard links to it, so it is never patched.
-    Linked,
-    /// Its size, and the hashes of its blocks if it has several.
-    File(u64, String),
-}
 
 pub(in crate::data::volumes) struct Sender<W: Write> {
     folder: PathBuf,
@@ -87,7 +62,7 @@ impl<W: Write> Sender<W> {
             }
             let was_there = old.is_some();
             match self.entry(&entry, old, &content)? {
-                Some(shape) => after.add(&Sent { path: entry.path, stamp: entry.stamp, shape })?,
+                Some(shape) => after.add(&Sent::new(&entry, shape)?)?,
                 None if was_there => self.remove(entry.path, &mut removed)?,
                 None => {}
             }
@@ -143,29 +118,21 @@ impl<W: Write> Sender<W> {
     }
 
     fn file(&mut self, entry: &Entry, content: &Content, old: Option<(u64, String)>) -> io::Result<Option<Shape>> {
-        let Some(mut reader) = content.read(entry)? else { return Ok(None) };
+        let Some(reader) = content.read(entry)? else { return Ok(None) };
         write_change(&mut self.out, &Change::Open { path: entry.path.clone(), patch: old.is_some() })?;
         let (old_size, old_hashes) = old.unwrap_or_default();
         let old_hashes = BASE64.decode(old_hashes.as_bytes()).map_err(io::Error::other)?;
-        let (mut old_hashes, mut hashes) = (old_hashes.chunks(HASH_BYTES), Vec::new());
-        let (mut block, mut size) = (Vec::with_capacity(BLOCK), 0);
-        while (&mut reader).take(BLOCK as u64).read_to_end(&mut block)? > 0 {
-            let hash = &Sha256::digest(&block)[..HASH_BYTES];
-            let is_hole = size >= old_size && is_zero(&block);
-            if old_hashes.next() != Some(hash) && !is_hole {
-                write_change(&mut self.out, &Change::Write { offset: size, length: block.len() as u32 })?;
-                self.out.write_all(&block)?;
+        let mut old_hashes = old_hashes.chunks(HASH_BYTES);
+        let (size, hashes) = list::hash_blocks(reader, |offset, block, hash| {
+            let is_hole = offset >= old_size && is_zero(block);
+            if old_hashes.next() == Some(hash) || is_hole {
+                return Ok(());
             }
-            hashes.extend_from_slice(hash);
-            size += block.len() as u64;
-            // It may have shrunk, and grow again.
-            if block.len() < BLOCK {
-                break;
-            }
-            block.clear();
-        }
+            write_change(&mut self.out, &Change::Write { offset, length: block.len() as u32 })?;
+            self.out.write_all(block)
+        })?;
         write_change(&mut self.out, &Change::Close { size, attributes: entry.attributes.clone() })?;
-        Ok(Some(Shape::File(size, if hashes.len() > HASH_BYTES { BASE64.encode(&hashes) } else { String::new() })))
+        Ok(Some(Shape::File(size, hashes)))
     }
 
     /// The list before stays until the next update, since the copy may not get this one.

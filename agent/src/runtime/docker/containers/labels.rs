@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use pontoon_model::{AppName, Digest, ServoId, ServoSpec};
 
+use crate::runtime::OwnNetwork;
 use crate::runtime::docker::DockerSettings;
 use crate::runtime::origin::Origin;
 
@@ -12,7 +13,7 @@ pub(in crate::runtime::docker) const HOST: &str = "pontoon.host";
 pub(in crate::runtime::docker) const SERVO: &str = "pontoon.servo";
 pub(in crate::runtime::docker) const BUILD: &str = "pontoon.build";
 pub(super) const BUNDLE: &str = "pontoon.bundle";
-/// The [`crate::runtime::OwnNetwork`] of a container, or that a network is.
+/// The [`OwnNetwork`] of a container, or that a network is.
 pub(in crate::runtime::docker) const GROUP: &str = "pontoon.group";
 /// Only if that is not its app.
 const DATA_OWNER: &str = "pontoon.data-owner";
@@ -42,12 +43,19 @@ pub(in crate::runtime::docker) fn of_servo(settings: &DockerSettings, spec: &Ser
         (BUNDLE.into(), spec.bundle.digest.to_string()),
     ]);
     labels.extend((!spec.names.is_empty()).then(|| (NAMES.into(), spec.names.join(","))));
-    labels.extend(crate::runtime::OwnNetwork::of(spec).map(|network| (GROUP.into(), network.to_string())));
+    labels.extend(OwnNetwork::of(spec).map(|network| (GROUP.into(), network.to_string())));
     labels.extend((*spec.data_owner() != spec.app).then(|| (DATA_OWNER.into(), spec.data_owner().to_string())));
     labels.extend(spec.entrypoint.as_ref().map(|words| (ENTRYPOINT.into(), serde_json::json!(words).to_string())));
     labels.extend(spec.keeps_files_for.map(|app| (KEEPS_FILES_FOR.into(), app.to_string())));
     labels.extend(spec.one_off.then(|| (ONE_OFF.into(), true.to_string())));
     labels
+}
+
+/// Whether only containers with the same volumes are on its network.
+pub(in crate::runtime::docker) fn is_in_group(labels: &HashMap<String, String>) -> bool {
+    let Some((network, origin)) = labels.get(GROUP).zip(origin(labels)) else { return false };
+    let owner = origin.data_owner;
+    [OwnNetwork::Group(owner.clone()), OwnNetwork::OpenGroup(owner)].iter().any(|own| own.to_string() == *network)
 }
 
 pub(in crate::runtime::docker) fn is_one_off(labels: &HashMap<String, String>) -> bool {

@@ -38,6 +38,14 @@ fn path(settings: &DockerSettings, servo: ServoId) -> PathBuf {
     if former.exists() { former } else { settings.start_gates().join(servo.to_string()) }
 }
 
+/// Has `pontoon-init` wait until `file` is not empty.
+pub(super) fn wait_at(body: &mut ContainerCreateBody, file: &std::path::Path, inside: &str) {
+    let (source, target) = (Some(file.display().to_string()), Some(inside.into()));
+    let mount = Mount { typ: Some(MountType::BIND), source, target, read_only: Some(true), ..Mount::default() };
+    body.host_config.get_or_insert_default().mounts.get_or_insert_default().push(mount);
+    body.cmd.get_or_insert_default().splice(..0, ["--gate".into(), inside.into()]);
+}
+
 impl DockerRuntime {
     fn gate(&self, servo: ServoId) -> PathBuf {
         path(&self.settings, servo)
@@ -49,10 +57,7 @@ impl DockerRuntime {
 
     pub(super) fn add_gate(&self, servo: ServoId, body: &mut ContainerCreateBody) {
         if self.is_gate_closed(servo) {
-            let (source, target) = (Some(self.gate(servo).display().to_string()), Some(INSIDE.into()));
-            let mount = Mount { typ: Some(MountType::BIND), source, target, read_only: Some(true), ..Mount::default() };
-            body.host_config.get_or_insert_default().mounts.get_or_insert_default().push(mount);
-            body.cmd.get_or_insert_default().splice(..0, ["--gate".into(), INSIDE.into()]);
+            wait_at(body, &self.gate(servo), INSIDE);
         }
     }
 
@@ -68,6 +73,9 @@ impl DockerRuntime {
     }
 
     pub(in crate::runtime::docker) async fn start_waiting(&self, launch: &Launch) -> Result<(), RuntimeError> {
+        if self.awaits_remount(launch.spec.data_owner()).await {
+            return Ok(());
+        }
         let (servo, gate) = (launch.spec.id, self.gate(launch.spec.id));
         let failed = |why: String| RuntimeError::Start { servo, why };
         self.waiting.lock().insert(servo, made_from(launch));

@@ -5,6 +5,8 @@ pub(super) mod gate;
 pub(super) mod insides;
 mod keeping;
 mod loose_files;
+mod mirror_gate;
+mod mirrors;
 mod mounts;
 pub(super) mod names;
 mod options;

@@ -15,6 +15,7 @@ use bollard::models::{
 use bollard::query_parameters::{
     InspectContainerOptions, ListContainersOptionsBuilder, RemoveContainerOptionsBuilder, StopContainerOptionsBuilder,
 };
+use futures_util::TryFutureExt;
 use pontoon_model::{GroupSpec, ServoId, ServoSpec};
 use pontoon_terminal::{AWAIT, awaited_command};
 
@@ -217,12 +218,16 @@ impl DockerRuntime {
             None => program,
         };
         let name = self.names.choose(spec);
+        // A mirror that has died would hide them.
+        drop(self.prepare_mirror(spec.data_owner()).await);
         let volumes = self.provide_volumes(spec, &image, program.own_image).await?;
         let of_image = self.provide_mounts(spec, &image).await?;
         let mounts = [self.provide_files(spec)?, self.provide_lease(spec)?, volumes, of_image].concat();
         let mut body = self.body(launch, image, program);
         body.host_config.get_or_insert_default().mounts = Some(mounts);
         self.add_gate(spec.id, &mut body);
+        self.add_mirror_gate(spec, &mut body)
+            .map_err(|error| RuntimeError::Start { servo: spec.id, why: error.to_string() })?;
         let mut _network = None;
         if let Some(own) = OwnNetwork::of(spec) {
             _network = Some(self.own_networks.lock().await);
@@ -265,7 +270,7 @@ impl DockerRuntime {
             self.provide_written(&launch.spec).await?;
         }
         let name = self.servo_name(servo);
-        bridge::start(&self.engine, &self.settings, &name).await.map_err(|error| {
+        let starting = bridge::start(&self.engine, &self.settings, &name).map_err(|error| {
             let why = describe(&error);
             let taken = why.contains("already allocated") || why.contains("address already in use");
             match launch.port {
@@ -273,7 +278,8 @@ impl DockerRuntime {
                 _ if why.contains("network") && why.contains("not found") => RuntimeError::NetworkGone { servo, why },
                 _ => RuntimeError::Start { servo, why },
             }
-        })?;
+        });
+        self.start_mirrored(&launch.spec, starting).await?;
         // It may have the address of a servo that has just ended.
         self.endpoints.send_replace(Arc::default());
         let is_checked = launch.port.is_some() || launch.spec.health_command.is_some();
@@ -378,6 +384,7 @@ impl DockerRuntime {
         }
         files::remove(&self.settings, servo);
         self.remove_gate(servo);
+        self.remove_mirror_gate(servo);
         self.remove_mounts(servo).await;
         self.names.forget(servo);
         Ok(())

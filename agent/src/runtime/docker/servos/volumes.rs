@@ -15,6 +15,7 @@ use pontoon_model::{ServoSpec, VolumeMount};
 
 use super::keeping::blocking;
 use crate::host::folder::Folder;
+use crate::host::moving::move_entry;
 use crate::host::new_folder::{NewFolder, remove};
 use crate::runtime::docker::containers::admission::{self, Allowance};
 use crate::runtime::docker::containers::labels;
@@ -134,7 +135,7 @@ impl DockerRuntime {
         copy_owner_and_mode(folder, copy.path())?;
         self.populate(copy.path(), image, inside).await?;
         for entry in fs::read_dir(copy.path())?.collect::<io::Result<Vec<_>>>()? {
-            fs::rename(entry.path(), folder.join(entry.file_name()))?;
+            move_entry(&Folder::open(copy.path())?, &entry.file_name(), &Folder::open(folder)?, &entry.file_name())?;
         }
         copy_owner_and_mode(copy.path(), folder)
     }

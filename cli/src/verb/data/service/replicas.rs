@@ -33,7 +33,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 pub struct ReplicasArgs {
     #[command(flatten)]
     pub service: NameArg,
-    /// 2 or 3 for PostgreSQL, which loses no commit; 2 for other kinds, which lose about a minute; or 1 for a single server
+    /// 2 or 3 for PostgreSQL; 2 for other kinds, whose volume gets a replica; or 1 for a single server
     pub replicas: u32,
     /// For PostgreSQL with 2 replicas: let commits wait while one is away, instead of going on with one copy
     #[arg(long)]
@@ -50,6 +50,7 @@ pub(super) async fn set(
     session: &Session,
     ReplicasArgs { service: NameArg { name }, replicas, strict, failover, stream }: ReplicasArgs,
 ) -> anyhow::Result<()> {
+    find(session, &name).await?;
     let done = change(session, &name, &SetReplicas { replicas, strict, failover, stream }).await?;
     Ok(output::print(session.format, &find(session, &name).await?, |_| done)?)
 }

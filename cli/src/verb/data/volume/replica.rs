@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use clap::Args;
 use pontoon_api::call;
-use pontoon_api::data::volumes::{AppData, Replica};
+use pontoon_api::data::volumes::{AppData, Replica, StreamState};
 use pontoon_model::{AppName, Takeover, VolumeAction};
 
 use super::ranges::utc;
@@ -36,7 +36,13 @@ pub(super) async fn fail_over(session: &Session, FailoverArgs { force, app, yes 
     let data = session.client.send(call::show_data(&app)).await?;
     let (old, mut how) = (task::host(&data), Takeover::Planned);
     // Without a whole replica, the cluster says what is missing.
-    if let Some(Replica { synced_at: Some(at), source_up, .. }) = data.replica
+    if let Some(Replica { loses_nothing: true, source_up, .. }) = data.replica
+        && (force || !source_up)
+        && !data.went_back
+    {
+        yes.confirm(&app, &format!("continues {app} on its replica, which has every answered write to its volumes"))?;
+        how = Takeover::Forced;
+    } else if let Some(Replica { synced_at: Some(at), source_up, .. }) = data.replica
         && (force || !source_up)
     {
         let condition =
@@ -44,7 +50,7 @@ pub(super) async fn fail_over(session: &Session, FailoverArgs { force, app, yes 
         yes.confirm(
             &app,
             &format!(
-                "continues {app} on its replica of {} ({}), without later writes{condition}",
+                "continues {app} on its replica of {} ({}), which may lack later writes{condition}",
                 utc(at),
                 ago(Some(at))
             ),
@@ -64,22 +70,35 @@ pub(super) async fn fail_over(session: &Session, FailoverArgs { force, app, yes 
                 utc(*at)
             )
         }
+        _ if how == Takeover::Forced => "Its volumes have every answered write".to_owned(),
         _ => "No write was lost".to_owned(),
     };
     Ok(output::print(session.format, &data, |data| format!("{app} now runs on {}. {lost}", task::host(data)))?)
 }
 
 pub(crate) fn summary(data: &AppData) -> Option<String> {
-    let Replica { failover, host, synced_at, interval_secs, error, .. } = data.replica.as_ref()?;
+    let Replica { failover, host, synced_at, interval_secs, error, stream, stream_error, source_up, loses_nothing } =
+        data.replica.as_ref()?;
     let state = match (host, synced_at) {
         (None, _) => "none yet".to_owned(),
         (Some(host), None) => format!("on {host}, making its first copy"),
+        (Some(host), _) if *stream == StreamState::InSync && !source_up && !loses_nothing => {
+            format!("on {host}, with every answered write, unless {} is only cut off and goes on", task::host(data))
+        }
+        (Some(host), _) if *stream == StreamState::InSync => {
+            format!("on {host}, in sync; it has every answered write to the volumes")
+        }
+        (Some(host), _) if *stream == StreamState::Starting => format!("on {host}, catching up"),
+        (Some(host), at) if *stream == StreamState::Alone => {
+            format!("on {host}, last in sync {}; a failover loses what was written since", ago(*at))
+        }
         (Some(host), at) => {
             format!("on {host}, updated {}, every {interval_secs} s; a failover loses what was written since", ago(*at))
         }
     };
     let error = error.as_ref().map(|why| format!("\nit is not being updated: {why}")).unwrap_or_default();
-    Some(format!("replica ({failover} failover): {state}{error}"))
+    let stream = stream_error.as_ref().map(|why| format!("\nanswers do not wait for it: {why}")).unwrap_or_default();
+    Some(format!("replica ({failover} failover): {state}{error}{stream}"))
 }
 
 /// Returns when the app has a replica that it could continue on.
@@ -91,7 +110,7 @@ pub(crate) async fn until_synced(session: &Session, app: &AppName) -> anyhow::Re
             let data = session.client.send(call::show_data(app)).await?;
             let replica = data.replica.as_ref().context("somebody has removed the replica again")?;
             match &replica.error {
-                None if replica.synced_at.is_some() => return Ok(data),
+                None if replica.synced_at.is_some() && replica.stream != StreamState::Starting => return Ok(data),
                 None => last_fine = Instant::now(),
                 Some(_) => {}
             }

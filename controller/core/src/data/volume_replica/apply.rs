@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pontoon_model::{AppName, Location, Replica, Timestamp, VolumeAction};
+use pontoon_model::{AppName, Location, Replica, Streaming, Timestamp, VolumeAction};
 
 use crate::data::commands::{AdvanceReplica, ReplicaStep};
 use crate::data::volume_replica;
@@ -35,21 +35,18 @@ impl State {
                     took_secs: 0,
                     error: None,
                     fenced: false,
+                    streaming: Streaming::Off,
                 }
             }
-            ReplicaStep::Synced { generation, at } => {
-                let known = of(generation)?;
-                let took = known.synced_at.map_or(0, |_| now.since(*at).as_secs());
-                let fenced = volume_replica::wanted(self, app) == Some(pontoon_model::Failover::Auto)
-                    && self.volume_users(app).all(|servo| volume_replica::is_leased(self, servo));
-                Replica {
-                    synced_at: Some(*at),
-                    took_secs: took.try_into().unwrap_or(u32::MAX),
-                    error: None,
-                    fenced,
-                    ..known
-                }
+            ReplicaStep::Synced { generation, at } => self.updated(app, of(generation)?, *at).ok_or_else(outdated)?,
+            ReplicaStep::Updated { streaming: Streaming::Joining { .. } | Streaming::InSync { .. }, .. } => {
+                return Err(Rejected::invalid("an update cannot make answers wait for the replica"));
             }
+            ReplicaStep::Updated { generation, at, streaming } => {
+                let updated = self.updated(app, of(generation)?, *at).ok_or_else(outdated)?;
+                Replica { streaming: streaming.clone(), ..updated }
+            }
+            ReplicaStep::Stream { id, event } => return self.advance_stream(app, *id, event).map(|()| Reply::Done),
             ReplicaStep::Failed { generation, why } => Replica { error: Some(why.clone()), ..of(generation)? },
             ReplicaStep::Remove { generation } => {
                 let kept = if of(generation)?.synced_at.is_some() { KEPT_AFTER_REMOVAL } else { Duration::ZERO };
@@ -64,6 +61,19 @@ impl State {
         };
         self.change_copies(app, |copies| copies.replica = Some(changed));
         Ok(Reply::Done)
+    }
+
+    /// `None` if the replica has got a stream meanwhile.
+    fn updated(&self, app: &AppName, known: Replica, at: Timestamp) -> Option<Replica> {
+        let took = known.synced_at.map_or(0, |_| self.header.time.since(at).as_secs());
+        let (took_secs, fenced) = (took.try_into().unwrap_or(u32::MAX), volume_replica::is_fenced(self, app));
+        known.streaming.id().is_none().then_some(Replica {
+            synced_at: Some(at),
+            took_secs,
+            error: None,
+            fenced,
+            ..known
+        })
     }
 
     pub(crate) fn discard_replica(&mut self, app: &AppName, why: &str, delete_at: Option<Timestamp>) {

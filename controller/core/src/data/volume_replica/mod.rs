@@ -2,12 +2,14 @@
 
 mod apply;
 pub mod setting;
+pub mod stream;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, Failover, Host, HostName, HostState, Replica, Servo, Takeover, Timestamp, VolumeAction, VolumesRow,
+    AppName, Failover, Host, HostName, HostState, Replica, Servo, Streaming, Takeover, Timestamp, VolumeAction,
+    VolumesRow,
 };
 
 use super::commands::ReplicaStep;
@@ -36,13 +38,19 @@ pub fn is_leased(state: &State, servo: &Servo) -> bool {
 
 /// The host whose lease the leader renews. `state` must include every entry that was committed before the host asked.
 pub fn lease_holder<'a>(state: &'a State, app: &AppName) -> Option<&'a HostName> {
-    let is_fenced =
-        |action: &VolumeAction| matches!(action, VolumeAction::UseReplica { how, .. } if *how != Takeover::Planned);
     let is_needed = state.volume_users(app).any(|servo| is_leased(state, servo));
-    let row = state
-        .volumes_of(app)
-        .filter(|_| is_needed && !state.volume_task(app).is_some_and(|task| is_fenced(&task.action)));
-    row.map(|row| &row.host)
+    state.volumes_of(app).filter(|_| is_needed && !is_failing_over(state, app)).map(|row| &row.host)
+}
+
+/// Whether the replica is taking over without the host of the volumes.
+pub fn is_failing_over(state: &State, app: &AppName) -> bool {
+    let action = state.volume_task(app).map(|task| &task.action);
+    matches!(action, Some(VolumeAction::UseReplica { how, .. }) if *how != Takeover::Planned)
+}
+
+/// See [`Replica::fenced`].
+fn is_fenced(state: &State, app: &AppName) -> bool {
+    wanted(state, app) == Some(Failover::Auto) && state.volume_users(app).all(|servo| is_leased(state, servo))
 }
 
 /// The replica, if it is one of the volumes as they are now.
@@ -110,7 +118,11 @@ pub fn next_step(state: &State, app: &AppName, now: Timestamp) -> Option<Replica
 /// The replica that should be updated now.
 pub fn due<'a>(state: &'a State, app: &AppName, now: Timestamp) -> Option<&'a Replica> {
     let (replica, row) = current(state, app).zip(state.volumes_of(app))?;
-    let is_due = replica.synced_at.is_none_or(|at| now.since(at) >= replica.interval());
+    let is_due = match replica.streaming {
+        Streaming::Starting { .. } | Streaming::Joining { .. } | Streaming::InSync { .. } => false,
+        Streaming::Alone { was_in_sync: true, .. } => true,
+        _ => replica.synced_at.is_none_or(|at| now.since(at) >= replica.interval()),
+    };
     let are_up = [&replica.host, &row.host].into_iter().all(|host| state.host_is(host, HostState::Up));
     let has_files = row.volumes.values().any(|volume| volume.has_files);
     (is_due && are_up && has_files && state.older_volumes(app).is_none()).then_some(replica)
@@ -130,6 +142,7 @@ pub fn usable<'a>(state: &'a State, app: &AppName, how: Takeover, now: Timestamp
     };
     volumes::hosts_for(state, app, volumes::total_memory(state, app), Some(&replica.host), None)?;
     let age = now.since(synced_at);
+    let awaits_stream = !matches!(replica.streaming, Streaming::Off | Streaming::Unavailable { .. });
     match how {
         Takeover::Planned if !state.host_is(&row.host, HostState::Up) => refused(format!(
             "{} is down, so its last writes cannot be copied; make sure that it is off, and add --force",
@@ -139,7 +152,10 @@ pub fn usable<'a>(state: &'a State, app: &AppName, how: Takeover, now: Timestamp
         Takeover::Automatic if !replica.fenced => {
             refused("its replica was not updated since its failover became automatic".into())
         }
-        Takeover::Automatic if age > MOST_LOST.max(3 * replica.interval()) => refused(format!(
+        Takeover::Automatic if awaits_stream && !replica.is_lossless() => {
+            refused("its replica is not in sync, and may lack answered writes".into())
+        }
+        Takeover::Automatic if !awaits_stream && age > MOST_LOST.max(3 * replica.interval()) => refused(format!(
             "its replica is {} minutes old, which is too old to fail over by itself",
             age.as_secs() / 60
         )),

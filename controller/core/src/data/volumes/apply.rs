@@ -35,7 +35,7 @@ impl State {
             });
         }
         if row.volumes.len() > known {
-            self.volumes.insert(app.clone(), row.into());
+            self.replace_volumes(app, Some(row));
         }
     }
 

@@ -154,11 +154,10 @@ impl State {
                 return Ok(VolumeAction::Failover { lossless: self.is_lossless(app, *lossless)? });
             }
             VolumeAction::UseReplica { how, .. } => {
-                let synced_at = volume_replica::usable(self, app, *how, self.header.time)?.synced_at;
-                return Ok(VolumeAction::UseReplica {
-                    how: *how,
-                    synced_at: synced_at.filter(|_| *how != Takeover::Planned),
-                });
+                let replica = volume_replica::usable(self, app, *how, self.header.time)?;
+                let loses_nothing = *how == Takeover::Planned || replica.is_lossless();
+                let synced_at = replica.synced_at.filter(|_| !loses_nothing);
+                return Ok(VolumeAction::UseReplica { how: *how, synced_at });
             }
             VolumeAction::Import { volume, generation } => drop(self.uploaded(app, volume, *generation)?),
             &VolumeAction::Upgrade { version, is_rehearsal, .. } => {
@@ -453,10 +452,16 @@ impl State {
             (VolumeAction::UseReplica { .. }, Some(replica), _) if replica.synced_at.is_none() => {
                 return Err(Rejected::conflict(format!("the replica on {} has gone back in time", replica.host)));
             }
-            (VolumeAction::UseReplica { synced_at, .. }, Some(replica), _) if replica.of.keys().eq(names) => {
+            (VolumeAction::UseReplica { how, synced_at }, Some(replica), _) if replica.of.keys().eq(names) => {
                 generation = replica.generation;
                 self.change_copies(app, |copies| copies.replica = None);
                 match synced_at {
+                    None if *how != Takeover::Planned && replica.is_lossless() => {
+                        // The archive of WAL may have commits that nobody was told of.
+                        self.begin_new_history(app);
+                        let why = format!("the replica on {} took over, with every answered write to it", replica.host);
+                        (&replica.host, why, Some(now.plus(KEPT_AFTER_MOVE)))
+                    }
                     None => (&replica.host, format!("it moved to {}", replica.host), Some(now.plus(KEPT_AFTER_MOVE))),
                     Some(_) => {
                         self.begin_new_history(app);

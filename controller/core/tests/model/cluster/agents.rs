@@ -58,6 +58,11 @@ impl Cluster {
         })
     }
 
+    /// Those of a host that has power.
+    pub(super) fn stream_orders(&self, host: &HostName, owner: &AppName) -> Option<StreamOrders> {
+        self.agents.get(host)?.assignment.mirrors.get(owner)?.stream.clone()
+    }
+
     pub(super) fn runs(&self, host: &HostName, servo: ServoId) -> bool {
         self.agents.get(host).is_some_and(|agent| agent.running.contains(&servo))
     }

@@ -64,10 +64,18 @@ impl Cluster {
         if let Some(step) = volume_replica::next_step(&self.state, app, self.now) {
             self.apply_routine(AdvanceReplica { app: app.clone(), step });
         }
+        self.follow_stream(app);
         let Some(replica) = volume_replica::due(&self.state, app, self.now).cloned() else { return };
         if self.state.volume_task(app).is_none() && self.copy_volumes(app, &replica.host, replica.generation).is_some()
         {
-            let step = ReplicaStep::Synced { generation: replica.generation, at: self.now };
+            let (generation, at, id) = (replica.generation, self.now, self.state.index());
+            // Every third replica is one of a host that has no mirror.
+            let streaming = if generation % 3 == 0 {
+                Streaming::Unavailable { why: "no FUSE".into() }
+            } else {
+                Streaming::Starting { id }
+            };
+            let step = ReplicaStep::Updated { generation, at, streaming };
             self.apply_routine(AdvanceReplica { app: app.clone(), step });
         }
     }

@@ -7,6 +7,7 @@ mod leader;
 mod members;
 pub mod programs;
 pub mod services;
+mod streams;
 pub mod target;
 mod volume_tasks;
 mod workload;

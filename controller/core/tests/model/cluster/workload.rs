@@ -64,8 +64,11 @@ impl Cluster {
         let (host, owner) = (host.clone(), spec.data_owner().clone());
         for VolumeMount { folder, .. } in spec.volumes.clone().into_values() {
             let (token, volume) = (self.disks.writes.len(), folder.split(['/', '.']).nth(1).unwrap().to_owned());
+            let Some(awaited) = self.awaited_folders(&host, &owner, &volume) else { return };
             self.disks.writes.push(Write { at: self.now, by: by.clone(), volume, migration });
-            self.store(&owner, Store::Folder(host.clone(), folder)).insert(token);
+            for store in awaited.into_iter().chain([Store::Folder(host.clone(), folder)]) {
+                self.store(&owner, store).insert(token);
+            }
         }
         if let Some(row) = members {
             self.replicate(&row);

@@ -55,6 +55,12 @@ fn check_switch(cluster: &mut Cluster, before: &State, owner: &AppName) {
     if is_move && !discarded.is_empty() {
         cluster.breaks("a move keeps every write", owner.to_string());
     }
+    if let VolumeAction::UseReplica { how: Takeover::Automatic | Takeover::Forced, synced_at: None } = task.action {
+        cluster.coverage.reached(&Depth::FailoverInSync);
+        if !discarded.is_empty() {
+            cluster.breaks("a replica that is in sync has every answered write", owner.to_string());
+        }
+    }
     if let VolumeAction::Upgrade { version, .. } = task.action
         && (!discarded.is_empty() || cluster.state.postgres_version(owner) != Some(version))
     {

@@ -86,12 +86,7 @@ pub(super) fn promote_form(primary: &Service, standby: &AppName) -> Markup {
 fn actions(service: &Service, primary: Option<&Service>, data: &AppData) -> Markup {
     let name = &service.name;
     let replicas = |count: u32, verb| action(Endpoint::SetReplicas, name, "replicas", verb).hidden("replicas", count);
-    let failover = Field::select(
-        "failover",
-        "Failover",
-        [("manual", "When I say so"), ("auto", "Automatic; may lose the last minute")],
-    )
-    .wide();
+    let failover = Field::select("failover", "Failover", [("manual", "When I say so"), ("auto", "Automatic")]).wide();
     let is_postgres = service.kind == ServiceSettings::POSTGRES;
     let members = |verb| {
         let now = service.replication.as_ref();

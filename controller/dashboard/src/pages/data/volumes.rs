@@ -1,7 +1,7 @@
 //! An app's volumes, their replica, and the tasks that work on them.
 
 use pontoon_api::Host;
-use pontoon_api::data::volumes::{AppData, Prune, Replica};
+use pontoon_api::data::volumes::{AppData, Prune, Replica, StreamState};
 use pontoon_api::states::HostState;
 use pontoon_model::{HostName, Takeover, VolumeAction};
 
@@ -121,8 +121,10 @@ pub(super) fn failover_form(data: &AppData, hosts: &[Host]) -> Option<Markup> {
     let effect = match replica.source_up {
         true if data.went_back => format!("The app continues on its files of {synced} UTC. The others are set aside."),
         true => "The app restarts there, and loses no write.".to_owned(),
+        false if replica.loses_nothing => "The app starts there, with every answered write to its volumes.".to_owned(),
         false => format!(
-            "The app loses what it wrote after {synced} UTC. Make sure that the host of the volumes is off, or both may write."
+            "The app may lose what it wrote after {synced} UTC. Make sure that the host of the volumes is off, or \
+             both may write."
         ),
     };
     Some(
@@ -137,12 +139,17 @@ fn replica(replica: &Replica, failover: &Markup) -> Markup {
         div.heading {
             dl.facts {
                 (fact("Replica on", or_dash(replica.host.as_ref())))
-                (fact("Updated", time_or(replica.synced_at.map(|at| at.0), "not yet")))
+                @if replica.stream == StreamState::InSync {
+                    (fact("Updated", "in sync, with every answered write"))
+                } @else {
+                    (fact("Updated", time_or(replica.synced_at.map(|at| at.0), "not yet")))
+                }
                 (fact("Failover", replica.failover.to_string()))
             }
             (failover)
         }
         (notices(Tone::Bad, &replica.error))
+        (notices(Tone::Bad, replica.stream_error.iter().map(|why| format!("Answers do not wait for it: {why}"))))
     }
 }
 

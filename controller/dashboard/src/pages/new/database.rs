@@ -19,7 +19,7 @@ async fn ask(api: Api) -> Answer<Markup> {
     let copies = [("1", "One"), ("2", "Two, in different sites"), ("3", "Three, only for PostgreSQL")];
     let copies = Field::select("replicas", "Copies", copies).value(if sites.len() >= 3 { 2 } else { 1 }).hint(
         "With two or more, PostgreSQL survives the loss of a site and loses no commit, and Valkey at most a second. \
-         The others get a replica, which is up to a minute behind.",
+         The others get a replica of their volume.",
     );
     let form = Form::new(Endpoint::CreateService, visit::path(), "Create").hidden("app", visit::query().raw("app"));
     let form =

@@ -16,6 +16,7 @@ pub(crate) mod problems;
 mod recovery;
 pub(crate) mod replica;
 mod repository;
+mod stream;
 mod streams;
 mod task;
 mod update;

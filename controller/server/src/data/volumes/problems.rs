@@ -1,5 +1,6 @@
 //! Problems of volumes and services.
 
+use pontoon_api::data::volumes::StreamState;
 use pontoon_api::data::volumes::Volume;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
@@ -149,6 +150,13 @@ fn replica_behind(state: &State, app: &AppName, now: Timestamp) -> Option<Proble
     let minutes = age.unwrap_or_default().as_secs() / 60;
     let message = match (replica.error, age) {
         (Some(why), None) => format!("its volumes have no replica: {why}"),
+        (down, Some(_)) if replica.stream == StreamState::Alone => {
+            let why = down.or(replica.stream_error).unwrap_or_default();
+            format!("it goes on without its replica, which lacks new writes and cannot take over by itself: {why}")
+        }
+        (None, Some(_)) if let Some(why) = replica.stream_error => {
+            format!("its replica is only updated every {} s, so a failover loses writes: {why}", replica.interval_secs)
+        }
         (Some(why), Some(age)) if age > 2 * usual => format!("its replica is {minutes} minutes old: {why}"),
         (None, Some(_)) if replica.interval_secs > usual.as_secs() => {
             format!("its volumes change so much that their replica is only updated every {} s", replica.interval_secs)
@@ -189,7 +197,7 @@ fn writes_lost(leftovers: &[Leftover], app: &AppName) -> Option<Problem> {
     if times.is_empty() {
         return None;
     }
-    let message = format!("it failed over to its replica, and lacks what it wrote {}", times.join(", and "));
+    let message = format!("it failed over to its replica, and may lack what it wrote {}", times.join(", and "));
     let step = format!("{}; copy what you need, and run `pontoon volume prune --app {app}`", folders.join(", "));
     Some(Problem::of_app(Warning, Kind::WritesLost, app, message).next_step(step))
 }

@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use pontoon_api::data::volumes;
+use pontoon_api::data::volumes::{self, StreamState};
 use pontoon_core::State;
 use pontoon_core::command::{AdvanceReplica, ReplicaStep};
 use pontoon_core::data::volume_replica;
 use pontoon_kit::next_tick;
-use pontoon_model::{AppName, HostName, HostState, Replica, VolumeAction};
+use pontoon_model::{AppName, HostName, HostState, Replica, Streaming, VolumeAction};
 use pontoon_proto::volumes::Reading;
 use pontoon_proto::{Purpose, TunnelPart};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::stream::Stream;
 use super::task::POLL;
 use super::update::Copy;
 use super::{Copier, shortened};
@@ -90,7 +91,13 @@ impl Copier {
         };
         let generation = replica.generation;
         match self.update(&Copy::replica(row, replica), Reading::Instant).await {
-            Ok(Ok(())) => commit(ReplicaStep::Synced { generation, at }).await,
+            Ok(Ok(id)) => {
+                let stream = Stream { copier: self, app, host: &row.host, id };
+                match stream.after_update(&replica.host).await? {
+                    Some(streaming) => commit(ReplicaStep::Updated { generation, at, streaming }).await,
+                    None => commit(ReplicaStep::Synced { generation, at }).await,
+                }
+            }
             Ok(Err(why)) => commit(ReplicaStep::Unusable { generation, why }).await,
             Err(error) if replica.error == Some(shortened(&error)) => Err(error),
             Err(error) => commit(ReplicaStep::Failed { generation, why: shortened(&error) }).await.and(Err(error)),
@@ -127,6 +134,13 @@ pub(crate) fn describe(state: &State, app: &AppName) -> Option<volumes::Replica>
         Some(replica) => replica.error.clone(),
         None => volume_replica::new_host(state, row).err().map(|rejected| rejected.message),
     });
+    let (stream, stream_error) = match replica.map(|replica| replica.streaming.clone()).unwrap_or_default() {
+        Streaming::Off => (StreamState::Off, None),
+        Streaming::Unavailable { why } => (StreamState::Off, Some(why)),
+        Streaming::Starting { .. } | Streaming::Joining { .. } => (StreamState::Starting, None),
+        Streaming::InSync { .. } => (StreamState::InSync, None),
+        Streaming::Alone { why, .. } => (StreamState::Alone, Some(why)),
+    };
     Some(volumes::Replica {
         failover,
         host: replica.map(|replica| replica.host.clone()),
@@ -134,5 +148,8 @@ pub(crate) fn describe(state: &State, app: &AppName) -> Option<volumes::Replica>
         interval_secs: replica.map_or(Replica::INTERVAL, Replica::interval).as_secs(),
         error,
         source_up: !is_down(&&row.host),
+        stream,
+        stream_error,
+        loses_nothing: replica.is_some_and(Replica::is_lossless),
     })
 }

@@ -47,6 +47,10 @@ pub(super) fn gap_of(
             );
             (GapKind::Data, Warning, what, None)
         }
+        Effect::FailsOverInSync { to } => {
+            let what = format!("fails over to {to} in about 15 s, and loses no answered write to its volumes");
+            (GapKind::Data, Warning, what, None)
+        }
         Effect::LosesVolumes { copy, why } => {
             let what = format!("{}{}", recovery(state, app, copy.as_ref(), now), because(why));
             (GapKind::Data, Critical, what, Some(protection(state, app, failure)))

@@ -54,8 +54,8 @@ fn can_stream(state: &State, app: &AppName) -> bool {
 
 /// With the failover of a replica; PostgreSQL's members need none.
 fn copy_for(state: &State, app: &AppName) -> Option<(&'static str, Option<Failover>)> {
-    const REPLICA: &str = "a replica of its volumes, which takes over by itself and may lack the last minute of writes";
-    const FAILOVER: &str = "automatic failover to its replica, which may lack the last minute of writes";
+    const REPLICA: &str = "a replica of its volumes, which takes over by itself with every answered write";
+    const FAILOVER: &str = "automatic failover to its replica, which has every answered write";
     let has_copy = state.replication_of(app).is_some() || state.standby_of(app).is_some();
     (!has_copy && volume_replica::wanted(state, app) != Some(Failover::Auto)).then_some(())?;
     let row = state.volumes_of(app)?;
