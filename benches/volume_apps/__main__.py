@@ -6,10 +6,13 @@ speed   for each app and storage, beside a plain folder: requests a second of fo
         no answer waits for it, so the other figures of Btrfs are the best case.
 loss    cuts the stream of `fuse` under load, with a round trip of 30 ms, and starts the app on the replica. It fails if
         the app lacks an answered write.
+files   large and small files without an app. With --resources, also the memory and the processor time of `fuse`, for
+        which one process is both the mirror and the replica.
 
 It needs root, Docker, the base images of images/build.sh, micromamba, git and btrfs-progs. The storage `fuse` needs the
-program that PONTOON_MIRROR_BIN names. The apps' prepared data is kept in ~/.cache/pontoon-volume-apps, and the runs use
-that folder's disk. Their image is pontoon-volume-apps.
+program that PONTOON_MIRROR_BIN names, which `cargo build --release -p pontoon-mirror --example pair` builds. The apps'
+prepared data is kept in ~/.cache/pontoon-volume-apps, and the runs use that folder's disk. Their image is
+pontoon-volume-apps.
 """
 
 import argparse
@@ -21,6 +24,7 @@ from testbed.differential.commands import Failure
 
 from .apps import APPS
 from .cleanup import interrupt_on_signals
+from .files import files
 from .loss import loss
 from .speed import OpenStorage, speed
 from .storages.base import plain
@@ -54,15 +58,22 @@ def parse() -> argparse.Namespace:
     command.add_argument("--rounds", type=positive, default=3, help="cuts for each app")
     command.add_argument("--seed", type=int, default=1, help="of the first round; the others count up")
     command.add_argument("--no-gate", action="store_true", help="lets answers leave at once, which should lose some")
+
+    command = commands.add_parser("files", formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+    command.add_argument("--delay-ms", type=int, default=0, help="the round trip to the replica")
+    command.add_argument("--resources", action="store_true", help="also creates a million files")
     return parser.parse_args()
 
 
 def main(options: argparse.Namespace) -> bool:
     if os.geteuid() != 0:
         raise Failure("this bench mounts file systems and copies other users' files: run it as root")
-    if options.command == "loss" or "fuse" in options.storages:
+    if options.command != "speed" or "fuse" in options.storages:
         # Fails now, and not after the other storages' runs.
         binary()
+    if options.command == "files":
+        files(options.delay_ms, has_resources=options.resources)
+        return True
     kinds = [APPS[name] for name in options.apps]
     if options.command == "loss":
         return loss(kinds, options.rounds, options.seed, has_gate=not options.no_gate)
