@@ -319,7 +319,7 @@ fn damage_found_by_a_read_ends_the_repository(cluster: &Cluster, repository: &Pa
     ensure!(std::process::Command::new("sh").args(["-ec", damage]).current_dir(repository).status()?.success());
     let said = volume(&["export", export, "--snapshot", "3"])?.failed(1)?;
     ensure!(said.contains("is damaged: a part of a file") && said.contains("nothing was written"), "{said}");
-    cluster.until_problem("repository is damaged")?;
+    cluster.until_problem("found their repository damaged")?;
     let said = volume(&["restore", "3", "--yes"])?.failed(1)?;
     ensure!(said.contains("is damaged") && said.contains("unchanged"), "{said}");
     volume(&["snapshot"])?.ok()?;
