@@ -4,6 +4,7 @@
 
 mod nodes;
 mod requests;
+mod table;
 mod volume;
 
 use std::ffi::CString;
