@@ -5,12 +5,14 @@ use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
+use std::thread;
 
 use parking_lot::{Condvar, Mutex};
 use pontoon_proto::mirror::Edit;
 
 /// With more changed files, one sync of their whole file system is quicker.
 const MOST_FILES: usize = 32;
+const THREADS: usize = 4;
 
 #[derive(Default)]
 pub struct Syncer {
@@ -31,6 +33,15 @@ struct Work {
 struct Changed {
     file: Arc<File>,
     only_data: bool,
+}
+
+impl Changed {
+    fn sync(&self) -> io::Result<()> {
+        if self.file.metadata()?.nlink() == 0 {
+            return Ok(());
+        }
+        crate::disk::edit(&self.file, &Edit::Sync { only_data: self.only_data }, &[])
+    }
 }
 
 impl Syncer {
@@ -71,11 +82,7 @@ impl Syncer {
     pub fn run(&self, mut synced: impl FnMut(u64)) -> io::Result<()> {
         while let Some((position, Work { files, disks, .. })) = self.next() {
             disks.values().try_for_each(rustix::fs::syncfs)?;
-            for Changed { file, only_data } in files.into_values() {
-                if file.metadata()?.nlink() > 0 {
-                    crate::disk::edit(&file, &Edit::Sync { only_data }, &[])?;
-                }
-            }
+            sync_together(&Vec::from_iter(files.into_values()))?;
             synced(position);
         }
         Ok(())
@@ -87,4 +94,17 @@ impl Syncer {
         let position = work.requested.filter(|_| !work.is_stopped)?;
         Some((position, std::mem::take(&mut *work)))
     }
+}
+
+/// Syncs that run side by side share a commit of the disk's journal, and a flush of its cache.
+fn sync_together(files: &[Changed]) -> io::Result<()> {
+    let mut shares = files.chunks(files.len().div_ceil(THREADS).max(1));
+    let sync = |share: &[Changed]| share.iter().try_for_each(Changed::sync);
+    let own = shares.next().unwrap_or_default();
+    thread::scope(|scope| {
+        let others = shares.map(|share| thread::Builder::new().spawn_scoped(scope, move || sync(share)));
+        let others = others.collect::<io::Result<Vec<_>>>()?;
+        sync(own)?;
+        others.into_iter().try_for_each(|other| other.join().map_err(|_| io::Error::other("a sync has panicked"))?)
+    })
 }
