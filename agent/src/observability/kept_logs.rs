@@ -38,7 +38,7 @@ impl KeptLogs {
         let (sender, receiver) = mpsc::channel(QUEUE);
         let (folder, name) = (self.folder.join(app.as_str()), name.to_owned());
         let writing = pontoon_kit::spawn_blocking(move || write(&folder, &name, receiver));
-        let lines = runtime.logs(servo, None, None, false).filter_map(async |line| line.ok());
+        let lines = runtime.logs(servo, None, None, false).filter_map(|line| std::future::ready(line.ok()));
         // What has arrived until then is kept.
         let mut lines = std::pin::pin!(lines.take_until(tokio::time::sleep(PATIENCE)));
         while let Some(line) = lines.next().await {
