@@ -65,7 +65,7 @@ impl Folder {
     }
 
     /// A handle that cannot read. Opening a device or a pipe would have effects.
-    fn handle(&self, path: &Path) -> io::Result<File> {
+    pub(crate) fn handle(&self, path: &Path) -> io::Result<File> {
         let (parent, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default());
         if parent.as_os_str().is_empty() {
             return self.open_entry(name, OFlags::PATH);

@@ -21,7 +21,7 @@ pub(crate) struct Instance {
 impl Instance {
     /// The address tells apart virtual machines that were cloned with their memory.
     pub(crate) fn new(data: &Path, address: IpAddr) -> Self {
-        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
+        let boot = crate::host::boot_id().ok();
         let id = boot
             .zip(fs::metadata(data).ok())
             .map(|(boot, folder)| Digest::of(format!("{boot} {} {} {address}", folder.dev(), folder.ino()).as_bytes()));

@@ -12,7 +12,7 @@ use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, XattrFlags, lremovexattr, l
 
 use super::Roots;
 use super::folder::Space;
-use super::walk::extended_attributes;
+use crate::host::extended_attributes::extended_attributes;
 use crate::host::new_folder::remove;
 
 /// Zeros of this size are left as a hole.

@@ -4,22 +4,19 @@
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use pontoon_proto::volumes::{Attributes, Raw};
-use rustix::fs::{Mode, OFlags, lgetxattr, llistxattr, openat, readlinkat};
+use rustix::fs::{Mode, OFlags, openat, readlinkat};
 use rustix::io::Errno;
 
+use crate::host::extended_attributes::extended_attributes;
 pub(super) use crate::host::folder::path_of;
 
 /// Each level takes a stack frame and a file descriptor.
 const MAX_DEPTH: usize = 200;
-/// Linux allows no longer value of an extended attribute, and no longer list of names.
-const MAX_ATTRIBUTE: usize = 64 * 1024;
-/// Each host labels files in its own way.
-const SELINUX: &[u8] = b"security.selinux";
 
 /// A file, folder or link. Its methods return `None` if it has been removed or replaced meanwhile.
 pub(super) struct Item<'a> {
@@ -51,23 +48,6 @@ impl Item<'_> {
             }
         }
     }
-}
-
-/// Sorted by name.
-pub(super) fn extended_attributes(path: &Path) -> Result<Vec<(Raw, Raw)>, Errno> {
-    if matches!(llistxattr(path, &mut [0_u8; 64][..]), Ok(0) | Err(Errno::NOTSUP)) {
-        return Ok(Vec::new());
-    }
-    let (mut names, mut value) = (vec![0_u8; MAX_ATTRIBUTE], vec![0_u8; MAX_ATTRIBUTE]);
-    let length = llistxattr(path, &mut names[..])?;
-    let mut names: Vec<_> = names[..length].split(|byte| *byte == 0).collect();
-    names.retain(|name| !name.is_empty() && *name != SELINUX);
-    names.sort_unstable();
-    let attribute = |name: &[u8]| {
-        let length = lgetxattr(path, name, &mut value[..])?;
-        Ok((OsStr::from_bytes(name).into(), OsStr::from_bytes(&value[..length]).into()))
-    };
-    names.into_iter().map(attribute).collect()
 }
 
 /// A handle that cannot read. Opening a device or a pipe for reading would have effects.

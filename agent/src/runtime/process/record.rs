@@ -89,7 +89,7 @@ fn stat(pid: u32) -> Option<Stat> {
 }
 
 fn boot() -> String {
-    fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|id| id.trim().to_owned()).unwrap_or_default()
+    crate::host::boot_id().map(|id| id.trim().to_owned()).unwrap_or_default()
 }
 
 #[cfg(test)]

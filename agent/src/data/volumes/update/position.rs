@@ -1,10 +1,12 @@
 //! How far a copy has applied its stream. The file is written after each change and never synced, so it counts only
 //! until the host boots again.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+
+use crate::host::boot_id;
 
 pub(in crate::data::volumes) struct PositionFile {
     file: File,
@@ -15,7 +17,7 @@ pub(in crate::data::volumes) struct PositionFile {
 impl PositionFile {
     pub(super) fn open(path: &Path, stream: u64) -> io::Result<Self> {
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-        Ok(Self { file, prefix: [&fs::read("/proc/sys/kernel/random/boot_id")?, &stream.to_be_bytes()[..]].concat() })
+        Ok(Self { file, prefix: [boot_id()?.as_bytes(), &stream.to_be_bytes()[..]].concat() })
     }
 
     pub(super) fn read(&self) -> io::Result<Option<u64>> {
