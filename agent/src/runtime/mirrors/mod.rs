@@ -16,7 +16,7 @@ pub(crate) use client::Client;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use pontoon_model::{AppName, MirrorOrders};
-use pontoon_proto::mirror::MirrorRequest;
+use pontoon_proto::mirror::{MirrorRequest, MirrorStatus};
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{sleep, timeout};
 
@@ -98,8 +98,9 @@ impl Mirrors {
     }
 
     fn socket(&self, app: &AppName) -> io::Result<PathBuf> {
-        let folder = self.sockets.as_ref().ok_or_else(|| io::Error::other("there is no in-memory (tmpfs) folder"))?;
-        Ok(folder.join(app.as_str()))
+        let missing =
+            || io::Error::other("its host has no folder in memory; mount a tmpfs at /run, and restart the agent");
+        Ok(self.sockets.as_ref().ok_or_else(missing)?.join(app.as_str()))
     }
 
     pub(crate) fn client(&self, app: &AppName) -> io::Result<Client> {
@@ -127,14 +128,19 @@ impl Mirrors {
     }
 
     /// A mirror that hangs blocks its app for good, while one that has died is replaced.
-    pub(crate) async fn kill_if_hung(&self, app: &AppName) -> io::Result<()> {
+    pub(crate) async fn status_or_kill(&self, app: &AppName) -> io::Result<MirrorStatus> {
         for _ in 0..2 {
             let asking = async { self.client(app)?.ask(&MirrorRequest::Status).await };
-            if timeout(STATUS_TIMEOUT, asking).await.is_ok() {
-                return Ok(());
+            if let Ok(answer) = timeout(STATUS_TIMEOUT, asking).await {
+                return answer;
             }
         }
         tracing::error!(%app, "the mirror of an app's volumes does not answer; killing it");
+        self.kill(app).inspect_err(|error| tracing::error!(%app, %error, "cannot kill that mirror"))?;
+        Err(io::ErrorKind::TimedOut.into())
+    }
+
+    fn kill(&self, app: &AppName) -> io::Result<()> {
         let folder = self.volumes.join(app.as_str());
         let command =
             [pontoon_mirror::PROGRAM.as_bytes(), b"\0", folder.as_os_str().as_encoded_bytes(), b"\0"].concat();

@@ -80,8 +80,9 @@ impl Volumes {
                 sleep(START_POLL).await;
             }
         };
-        let hold =
-            timeout(START_TIMEOUT, holding).await.map_err(|_| io::Error::other("its host has no such orders"))??;
+        let late =
+            |_| io::Error::other("its host was not told in time to wait for the replica; the cluster tries again");
+        let hold = timeout(START_TIMEOUT, holding).await.map_err(late)??;
         // A container that has started since must have its gate.
         self.runtime.tend_mirror(app).await?;
         stream.client.ask(&MirrorRequest::Confirm { stream: stream.id }).await?;

@@ -11,10 +11,13 @@ use pontoon_proto::blobs::PART_BYTES;
 use pontoon_proto::mirror::{MirrorRequest, Resume};
 use pontoon_proto::{Purpose, Tunnel, TunnelPart, TunnelRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::data::volumes::Volumes;
+use crate::data::volumes::folder::flush_mapped;
 use crate::runtime::mirrors::Mirrors;
 use crate::traffic::internal::Internal;
 
@@ -56,32 +59,24 @@ struct Keeper {
 impl Keeper {
     /// Returns once the app neither has a mirror nor needs one.
     async fn run(self) {
+        let is_gone = Notify::new();
         let tending = async {
             while self.mirrors.has_or_needs(&self.app) {
                 let orders = self.mirrors.orders_of(&self.app);
                 self.pass_on_hold(orders.as_ref()).await;
                 let fitted = self.volumes.runtime.tend_mirror(&self.app).await;
                 let is_settled = fitted.is_ok() && self.mirrors.is_wanted(&self.app);
-                let retry_at = (!is_settled).then(|| Instant::now() + RETRY);
                 tokio::select! {
                     () = self.until_changed(orders.clone(), Clone::clone) => {}
-                    () = self.watch(retry_at) => {}
+                    () = sleep(RETRY), if !is_settled => {}
+                    () = is_gone.notified() => {}
                 }
             }
         };
         tokio::select! {
             () = tending => {}
             () = self.carry_streams() => {}
-            () = self.end_hangs() => {}
-        }
-    }
-
-    async fn end_hangs(&self) {
-        loop {
-            sleep(RETRY).await;
-            if let Err(error) = self.mirrors.kill_if_hung(&self.app).await {
-                tracing::warn!(app = %self.app, %error, "cannot kill the mirror of an app's volumes");
-            }
+            () = self.watch(&is_gone) => {}
         }
     }
 
@@ -99,18 +94,26 @@ impl Keeper {
         let _ = orders.wait_for(|all| all.get(&self.app).map(&part) != known).await;
     }
 
-    /// Returns at that time, or when the mirror does not answer.
-    async fn watch(&self, until: Option<Instant>) {
-        while until.is_none_or(|until| Instant::now() < until) {
+    /// Goes on while the mirror hangs, and with it a flush or the tending.
+    async fn watch(&self, is_gone: &Notify) {
+        let mut flushing: Option<JoinHandle<()>> = None;
+        loop {
             sleep(POLL).await;
-            let asking = async { self.mirrors.client(&self.app)?.ask(&MirrorRequest::Status).await };
-            let Ok(status) = asking.await else { return };
-            if status.stream.is_some() {
-                let volumes = self.volumes.clone();
-                let flushing = move || crate::data::volumes::folder::flush_mapped(&volumes.paths(&status.mounted)?);
-                // A mirror that fails at that is found at the next look.
-                let _ = pontoon_kit::spawn_blocking(flushing).await;
+            let Ok(status) = self.mirrors.status_or_kill(&self.app).await else {
+                is_gone.notify_waiters();
+                continue;
+            };
+            if status.stream.is_none() || flushing.as_ref().is_some_and(|last| !last.is_finished()) {
+                continue;
             }
+            let (volumes, app) = (self.volumes.clone(), self.app.clone());
+            let flush = pontoon_kit::spawn_blocking(move || flush_mapped(&volumes.paths(&status.mounted)?));
+            flushing = Some(pontoon_kit::spawn(async move {
+                // The folder below lacks those pages too, so the copies still agree.
+                if let Err(error) = flush.await.map_err(io::Error::other).flatten() {
+                    tracing::warn!(%app, %error, "cannot save what an app has written through mmap");
+                }
+            }));
         }
     }
 
