@@ -15,7 +15,7 @@ use pontoon_proto::{Purpose, TunnelPart};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::stream::Stream;
+use super::in_sync::Stream;
 use super::task::POLL;
 use super::update::Copy;
 use super::{Copier, shortened};

@@ -36,7 +36,7 @@ impl LeaderTask for Copier {
             archive::delete_expired(self),
             super::older::check_returning_hosts(self),
             replica::keep_replicas(self),
-            super::stream::follow_streams(self),
+            super::in_sync::follow_streams(self),
             replica::grant_leases(self)
         );
     }

@@ -16,7 +16,7 @@ use pontoon_proto::{Transfer, Tunnel, TunnelPart};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::attempt::Attempt;
-use super::stream::Stream;
+use super::in_sync::Stream;
 use super::task::POLL;
 use super::{ATTEMPTS, Copier, RETRY};
 use crate::sessions::send_to_host;

@@ -113,11 +113,12 @@ impl Stream<'_> {
     }
 
     pub(super) async fn record(&self, event: StreamEvent) -> io::Result<()> {
-        if let StreamEvent::Failed { why, .. } = &event {
+        let step = ReplicaStep::Stream { id: self.id, event: event.clone() };
+        self.copier.commit(AdvanceReplica { app: self.app.clone(), step }).await?;
+        if let StreamEvent::Failed { why, .. } = event {
             tracing::warn!(app = %self.app, why, "an app goes on without waiting for the replica of its volumes");
         }
-        let step = ReplicaStep::Stream { id: self.id, event };
-        self.copier.commit(AdvanceReplica { app: self.app.clone(), step }).await.map(drop)
+        Ok(())
     }
 
     /// What follows the update that has this stream's id. `None` while the cluster or a host cannot have streams.
