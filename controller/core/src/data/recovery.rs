@@ -33,7 +33,9 @@ impl DataCopy {
     /// The longest time whose writes a failure of the volumes' host can cost, as long as copies are made as they are now.
     pub fn most_lost(&self, state: &State, app: &AppName, now: Timestamp) -> Option<Duration> {
         let age = now.since(self.time()?);
+        let is_lost_already = state.volumes_of(app).is_some_and(|row| !is_left(state, &row.host));
         Some(match (self, volume_replica::current(state, app)) {
+            (Self::Archive(_) | Self::Snapshot(_), _) if is_lost_already => age,
             (Self::Replica(_), Some(replica)) => {
                 // An update counts once it has ended, and `took_secs` is rounded down.
                 let oldest = replica.interval() + Duration::from_secs(u64::from(replica.took_secs) + 2);
