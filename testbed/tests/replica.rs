@@ -196,5 +196,10 @@ fn protect_makes_the_failover_automatic_and_waits_until_it_is(world: &World) -> 
     let protected = lab.run(&["protect", Journal::NAME, "--yes"])?;
     ensure!(protected.stderr.contains("gets automatic failover to its replica"), "{protected:?}");
     ensure!(protected.stdout.contains("journal fails over to"), "{protected:?}");
+
+    let refused = lab.run(&["db", "replicas", Journal::NAME, "1"])?.failed(1)?;
+    ensure!(refused.contains("there is no service") && journal.data()?.replica.is_some(), "{refused}");
+    let repeated = lab.ok(&["volume", "replicas", "2", "--app", Journal::NAME])?;
+    ensure!(repeated.contains("auto failover") && repeated.contains("in sync"), "{repeated}");
     Ok(())
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pontoon_core::command::*;
-use pontoon_core::data::volume_replica;
+use pontoon_core::data::volume_replica::{self, Readiness};
 use pontoon_core::{Outcome, RejectedKind};
 use pontoon_model::*;
 
@@ -160,4 +160,11 @@ fn advice_prefers_a_replica_that_was_in_sync_after_the_last_snapshot() {
         report(&mut world, StreamEvent::Failed { why: "the replica is gone".into(), worked_until }).unwrap();
         assert!(advice(&world).contains(copy), "{}", advice(&world));
     }
+}
+
+#[test]
+fn a_replica_is_ready_only_while_it_is_in_sync() {
+    let readiness = |steps| volume_replica::readiness(&after(steps, Failover::Auto).state, &app());
+    assert!(matches!([1, 2].map(readiness), [Readiness::UnderWay(_), Readiness::UnderWay(_)]));
+    assert_eq!([3, 4].map(readiness), [Readiness::Ready, Readiness::Hindered("the replica is gone".into())]);
 }

@@ -56,7 +56,7 @@ pub enum Verb {
     Replicas {
         /// 2 for a replica, which stays through later deploys; or 1
         replicas: u32,
-        /// With 2 replicas: auto, or manual by `pontoon volume failover` [default: manual]
+        /// With 2 replicas: auto, or manual by `pontoon volume failover` [default: as before, or manual]
         #[arg(long, value_name = "MODE")]
         failover: Option<pontoon_model::Failover>,
         #[command(flatten)]

@@ -15,7 +15,7 @@ use crate::apps::commands::{ChangeEnv, RunOneOff};
 use crate::apps::commands::{Rollback, RollbackFiles};
 use crate::data::commands::{SetReplicated, StartVolumeTask};
 use crate::data::replication::Members;
-use crate::data::volume_replica;
+use crate::data::volume_replica::{self, Readiness};
 use crate::planner::PlanInput;
 use crate::state::State;
 
@@ -329,15 +329,10 @@ fn follow_replicas(state: &State, service: &AppName) -> Next {
         }
         format!("only {working} of its members run; see `pontoon db show {service}`")
     } else if volume_replica::wanted(state, service).is_some() {
-        match volume_replica::current(state, service) {
-            Some(replica) => match (&replica.error, replica.synced_at) {
-                (None, Some(_)) if replica.streaming.id().is_none() || replica.streaming.is_in_sync() => {
-                    return COMPLETE;
-                }
-                (None, _) => return wait(format!("copying to the replica on {}", replica.host)),
-                (Some(why), _) => why.clone(),
-            },
-            None => format!("no host has its replica; see `pontoon volume show --app {service}`"),
+        match volume_replica::readiness(state, service) {
+            Readiness::Ready => return COMPLETE,
+            Readiness::UnderWay(what) => return wait(what),
+            Readiness::Hindered(why) => why,
         }
     } else {
         return fail(Cause::Overtaken, format!("somebody has made {service} a single server again"));

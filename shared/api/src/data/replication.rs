@@ -60,7 +60,7 @@ pub struct SetReplicas {
     /// For PostgreSQL with 2 replicas: commits wait while the standby is away.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict: bool,
-    /// For other kinds with 2 replicas; `manual` by default.
+    /// For other kinds with 2 replicas. By default it stays as it is, or is `manual` for a new replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover: Option<pontoon_model::Failover>,
     /// For Valkey with 2 replicas: a standby that gets each write at once, instead of a replica of its volume.

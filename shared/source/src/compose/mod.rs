@@ -213,7 +213,8 @@ fn copy_settings(mut node: Node, services: &[Service]) -> anyhow::Result<CopySet
             _ => bail!("{key} is unknown; it can have replicas, failover and snapshots"),
         }
     }
-    let settings = Manifest::parse(&toml::to_string(&manifest)?).map_err(|why| anyhow!(why))?.settings();
+    let parsed = Manifest::parse_unnamed(&toml::to_string(&manifest)?);
+    let settings = parsed.map_err(|why| anyhow!(why.replace("[volumes] ", "")))?.settings();
     let is_pid_1 = |service: &&Service| !service.volumes.is_empty() && service.container["init"] == false;
     if let Some(service) = services.iter().find(is_pid_1).filter(|_| settings.replica == Some(Failover::Auto)) {
         bail!("automatic failover needs Pontoon's init to stop {}; remove `init: false`", service.name);

@@ -38,7 +38,7 @@ pub struct ReplicasArgs {
     /// For PostgreSQL with 2 replicas: let commits wait while one is away, instead of going on with one copy
     #[arg(long)]
     pub strict: bool,
-    /// For other kinds with 2 replicas: auto, or manual by `pontoon volume failover` [default: manual]
+    /// For other kinds with 2 replicas: auto, or manual by `pontoon volume failover` [default: as before, or manual]
     #[arg(long, value_name = "MODE")]
     pub failover: Option<Failover>,
     /// For Valkey with 2 replicas: a standby that takes over by itself, and loses at most a second of writes

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use pontoon_api::call;
 use pontoon_api::data::volumes::{AppData, Replica, StreamState};
@@ -19,6 +19,8 @@ use crate::{output, wait};
 /// For the first copy, and for one that keeps failing.
 const COPY_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 const PATIENCE: Duration = Duration::from_secs(45);
+/// For two more attempts to catch up.
+const ALONE_PATIENCE: Duration = Duration::from_secs(150);
 
 #[derive(Debug, Args)]
 pub struct FailoverArgs {
@@ -36,25 +38,16 @@ pub(super) async fn fail_over(session: &Session, FailoverArgs { force, app, yes 
     let data = session.client.send(call::show_data(&app)).await?;
     let (old, mut how) = (task::host(&data), Takeover::Planned);
     // Without a whole replica, the cluster says what is missing.
-    if let Some(Replica { loses_nothing: true, source_up, .. }) = data.replica
-        && (force || !source_up)
-        && !data.went_back
-    {
-        yes.confirm(&app, &format!("continues {app} on its replica, which has every answered write to its volumes"))?;
-        how = Takeover::Forced;
-    } else if let Some(Replica { synced_at: Some(at), source_up, .. }) = data.replica
+    if let Some(Replica { synced_at: Some(at), source_up, loses_nothing, .. }) = data.replica
         && (force || !source_up)
     {
         let condition =
             if source_up { String::new() } else { format!(". Make sure that {old} is off, or both may write") };
-        yes.confirm(
-            &app,
-            &format!(
-                "continues {app} on its replica of {} ({}), which may lack later writes{condition}",
-                utc(at),
-                ago(Some(at))
-            ),
-        )?;
+        let which = match loses_nothing && !data.went_back {
+            true => ", which has every answered write to its volumes".to_owned(),
+            false => format!(" of {} ({}), which may lack later writes{condition}", utc(at), ago(Some(at))),
+        };
+        yes.confirm(&app, &format!("continues {app} on its replica{which}"))?;
         how = Takeover::Forced;
     }
     let data = task::run(session, &app, VolumeAction::UseReplica { how, synced_at: None }).await?;
@@ -101,32 +94,75 @@ pub(crate) fn summary(data: &AppData) -> Option<String> {
     Some(format!("replica ({failover} failover): {state}{error}{stream}"))
 }
 
-/// Returns when the app has a replica that it could continue on.
+/// How far a new replica has got.
+#[derive(Debug, PartialEq, Eq)]
+enum Readiness<'a> {
+    Ready,
+    UnderWay,
+    Hindered { why: &'a str, patience: Duration },
+}
+
+fn readiness(replica: &Replica) -> Readiness<'_> {
+    match (&replica.error, replica.stream) {
+        (Some(why), _) => Readiness::Hindered { why, patience: PATIENCE },
+        (None, _) if replica.synced_at.is_none() => Readiness::UnderWay,
+        (None, StreamState::Starting) => Readiness::UnderWay,
+        (None, StreamState::Alone) => {
+            Readiness::Hindered { why: replica.stream_error.as_deref().unwrap_or_default(), patience: ALONE_PATIENCE }
+        }
+        (None, StreamState::InSync | StreamState::Off) => Readiness::Ready,
+    }
+}
+
+/// Returns when the app has a replica that is in sync, or that is updated if its host can do no more.
 pub(crate) async fn until_synced(session: &Session, app: &AppName) -> anyhow::Result<AppData> {
-    let (progress, began, mut last_fine) = (Progress::start(), Instant::now(), Instant::now());
+    let (progress, began, mut hindered_since) = (Progress::start(), Instant::now(), None);
     let continues = format!("the cluster continues to make the replica; see `pontoon volume show --app {app}`");
     let waiting = async {
-        loop {
+        while began.elapsed() < COPY_TIMEOUT {
             let data = session.client.send(call::show_data(app)).await?;
             let replica = data.replica.as_ref().context("somebody has removed the replica again")?;
-            match &replica.error {
-                None if replica.synced_at.is_some() && replica.stream != StreamState::Starting => return Ok(data),
-                None => last_fine = Instant::now(),
-                Some(_) => {}
-            }
-            if last_fine.elapsed() > PATIENCE || began.elapsed() > COPY_TIMEOUT {
-                bail!(
-                    "{app} has no replica yet: {}; {continues}",
-                    replica.error.as_deref().unwrap_or("its copy takes long")
-                );
-            }
-            progress.now(&match (&replica.error, &replica.host) {
-                (Some(why), _) => format!("waiting: {why}"),
-                (None, Some(host)) => format!("copying to the replica on {host}"),
-                (None, None) => "choosing a host for the replica".to_owned(),
+            progress.now(&match (readiness(replica), &replica.host) {
+                (Readiness::Ready, _) => return Ok(data),
+                (Readiness::Hindered { why, patience }, _) => {
+                    let is_in_time = hindered_since.get_or_insert_with(Instant::now).elapsed() < patience;
+                    ensure!(is_in_time, "{app} has no replica that is in sync yet: {why}; {continues}");
+                    format!("waiting: {why}")
+                }
+                (Readiness::UnderWay, Some(host)) => format!("copying to the replica on {host}"),
+                (Readiness::UnderWay, None) => "choosing a host for the replica".to_owned(),
             });
+            // Later attempts to catch up do not count, since they may fail for ever.
+            hindered_since.take_if(|_| replica.synced_at.is_none() && replica.error.is_none());
             tokio::time::sleep(wait::POLL * 3).await;
         }
+        bail!("{app} has no replica yet: its copy takes long; {continues}")
     };
     wait::unless_interrupted(waiting, &continues).await
+}
+
+#[cfg(test)]
+mod tests {
+    use pontoon_model::{Failover, Timestamp};
+
+    use super::*;
+
+    #[test]
+    fn a_replica_that_the_app_has_left_behind_is_not_ready() {
+        let copied = |stream| Replica {
+            failover: Failover::Auto,
+            host: "west".parse().ok(),
+            synced_at: Some(Timestamp(1)),
+            interval_secs: 60,
+            error: None,
+            stream,
+            stream_error: Some("the line is too slow".into()),
+            source_up: true,
+            loses_nothing: false,
+        };
+        let hindered = Readiness::Hindered { why: "the line is too slow", patience: ALONE_PATIENCE };
+        assert_eq!(readiness(&copied(StreamState::Alone)), hindered);
+        assert_eq!(readiness(&copied(StreamState::Starting)), Readiness::UnderWay);
+        assert_eq!(readiness(&copied(StreamState::InSync)), Readiness::Ready);
+    }
 }

@@ -84,9 +84,11 @@ impl Comparison<'_> {
     }
 
     pub(super) fn replicas(&mut self, phase: Phase, wanted: Option<SetReplicas>, now: Option<SetReplicas>) {
-        let meaning = |one: &SetReplicas| (one.replicas, one.strict, one.stream, one.failover.unwrap_or_default());
-        let now = now.as_ref().map_or((1, false, false, Default::default()), meaning);
-        let Some(wanted) = wanted.filter(|wanted| meaning(wanted) != now) else { return };
+        let layout = |one: &SetReplicas| (one.replicas, one.strict, one.stream);
+        let (layout_now, failover) = now.as_ref().map_or(((1, false, false), None), |now| (layout(now), now.failover));
+        let failover = Some(failover.unwrap_or_default());
+        let is_other = |wanted: &SetReplicas| layout(wanted) != layout_now || differs(&wanted.failover, &failover);
+        let Some(wanted) = wanted.filter(is_other) else { return };
         let what = format!("keep its data in {}", if wanted.replicas == 1 { "one place" } else { "several sites" });
         let what = what + &with_replicas(Some(wanted.replicas));
         // Members restart without a deployment, so a dry run does not show it.

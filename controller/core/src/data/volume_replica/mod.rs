@@ -31,6 +31,32 @@ pub fn wanted(state: &State, app: &AppName) -> Option<Failover> {
         .filter(|_| state.replication_of(app).is_none())
 }
 
+/// How far a replica has got that somebody has asked for.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Readiness {
+    /// It is in sync, or is updated if its hosts can do no more.
+    Ready,
+    UnderWay(String),
+    Hindered(String),
+}
+
+pub fn readiness(state: &State, app: &AppName) -> Readiness {
+    let Some(replica) = current(state, app) else {
+        return match state.volumes_of(app).map(|row| new_host(state, row)) {
+            Some(Ok(_)) => Readiness::UnderWay("choosing a host for the replica".into()),
+            Some(Err(rejected)) => Readiness::Hindered(rejected.message),
+            None => Readiness::Hindered(format!("it has no volumes yet; see `pontoon volume show --app {app}`")),
+        };
+    };
+    match (&replica.error, &replica.streaming) {
+        (Some(why), _) | (None, Streaming::Alone { why, .. }) => Readiness::Hindered(why.clone()),
+        (None, stream) if replica.synced_at.is_some() && (stream.id().is_none() || stream.is_in_sync()) => {
+            Readiness::Ready
+        }
+        (None, _) => Readiness::UnderWay(format!("copying to the replica on {}", replica.host)),
+    }
+}
+
 /// Whether the servo stops without a lease.
 pub fn is_leased(state: &State, servo: &Servo) -> bool {
     !State::is_loader(servo) && state.release(&servo.app, servo.release).is_some_and(|release| is_automatic(release))

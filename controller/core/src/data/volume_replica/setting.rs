@@ -26,11 +26,13 @@ pub fn changeable_release<'a>(
     app: &AppName,
     replica: Option<Failover>,
 ) -> Result<&'a Release, Rejected> {
+    if state.group_of(app).is_some() || state.group_named(app).is_some() {
+        let why = format!("{app} belongs to a compose file; set `replicas` under `x-pontoon` there");
+        return Err(Rejected::conflict(why));
+    }
     let live = state.live_release(app).filter(|release| !release.settings.volumes.is_empty());
     let live = live.ok_or_else(|| Rejected::conflict(format!("{app} has no live release with volumes")))?;
-    let refusal = if state.group_of(app).is_some() {
-        "belongs to a compose file; set `replicas` under `x-pontoon` there"
-    } else if state.app(app).is_some_and(|row| row.deployment.is_some()) {
+    let refusal = if state.app(app).is_some_and(|row| row.deployment.is_some()) {
         "is being deployed; try again when that has ended"
     } else if !can_have(live, replica) {
         "has `init = false`, and automatic failover needs Pontoon's init"

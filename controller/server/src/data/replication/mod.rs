@@ -87,6 +87,11 @@ pub(crate) async fn set_replicas(
     Json(mut body): Json<SetReplicas>,
 ) -> ApiResult<Applied<ReplicasSet>> {
     find_app(&state, &app)?;
+    let of_volumes = volume_replica::wanted(&state, &app);
+    // Asking for two copies again must not turn their automatic failover off.
+    if body.replicas == 2 && !body.stream {
+        body.failover = body.failover.or(of_volumes);
+    }
     let service = state.live_release(&app).and_then(|release| release.settings.service.as_ref());
     let Some(service) = service else {
         let set = command::SetVolumeReplica { app, replica: Replicas::of_app(&body)? };
@@ -100,7 +105,7 @@ pub(crate) async fn set_replicas(
     let replicas = Replicas::of(&service.kind, &body)?;
     let set = command::SetReplicated::new(app.clone(), replicas.layout());
     let replicated = set.replicated;
-    let (of_volumes, mut then) = (volume_replica::wanted(&state, &app), None);
+    let mut then = None;
     let first = if replicas.of_volumes() != of_volumes && !replicated {
         Vec::from_iter(has_members.then(|| set.into()))
     } else if body.stream && (!service.is_current() || of_volumes.is_some()) {
