@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
-from testbed.differential.commands import Failure, run
+from testbed.differential.commands import Failure
 
 # Far above any request's time on a busy machine.
 REQUEST_SECONDS = 30.0
@@ -22,17 +22,16 @@ class Kept(threading.local):
 @dataclass
 class Site:
     port: int
-    web_container: str
     folder: Path
     """For the clients' own files."""
     seconds: float = REQUEST_SECONDS
     """How long a client waits for an answer."""
+    address: str = "127.0.0.1"
+    name: str = "localhost"
+    """The host name in its requests."""
 
     def __post_init__(self) -> None:
         self._kept = Kept()
-
-    def execute(self, *command: str) -> None:
-        run("docker", "exec", self.web_container, *command)
 
     def get(self, path: str) -> str:
         return self._request("GET", path, None, {}, 200)
@@ -49,11 +48,11 @@ class Site:
     def _request(self, method: str, path: str, body: bytes | None, headers: Mapping[str, str], status: int) -> str:
         if self._kept.requests >= REQUESTS_PER_CONNECTION:
             self.hang_up()
-        connection = self._kept.connection or HTTPConnection("127.0.0.1", self.port, timeout=self.seconds)
+        connection = self._kept.connection or HTTPConnection(self.address, self.port, timeout=self.seconds)
         self._kept.connection = connection
         self._kept.requests += 1
         try:
-            connection.request(method, path, body, headers)
+            connection.request(method, path, body, {"Host": self.name, **headers})
             response = connection.getresponse()
             text = response.read().decode(errors="replace")
         except (OSError, HTTPException) as error:

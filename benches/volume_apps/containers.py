@@ -69,8 +69,8 @@ class Group:
             if not pid:
                 raise Failure(f"the container {container.name} ended at once")
             self.storage.gate(pid, addresses["Subnet"], addresses["Gateway"])
-        web = f"{self.name}-web"
-        return self.kind(Site(int(run("docker", "port", web, "8080").rpartition(":")[2]), web, clients_folder))
+        port = int(run("docker", "port", f"{self.name}-web", "8080").rpartition(":")[2])
+        return self.kind(Site(port, clients_folder))
 
     def serve(self, clients_folder: Path) -> App:
         """Starts an app that has been set up, and waits until it answers."""

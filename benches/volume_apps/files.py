@@ -15,6 +15,8 @@ LARGE_MB = 2000
 SMALL_FILES = 20_000
 MANY_FILES = 1_000_000
 IDLE_SECONDS = 10
+BACKGROUND_SECONDS = 10
+BACKGROUND_PAUSE_SECONDS = 0.01
 
 
 def timed(work: Callable[[], object]) -> float:
@@ -39,6 +41,19 @@ def times(storage: Storage) -> list[str]:
     written = timed(lambda: [path.write_bytes(b"x" * 2000) for path in small])
     read = timed(lambda: [path.read_bytes() for path in small])
     return [f"{LARGE_MB / large:,.0f}", *(f"{seconds / SMALL_FILES * 1e6:.0f}" for seconds in (written, read))]
+
+
+def longest_lag(storage: Fuse) -> float:
+    """Appends the time to a file that nobody syncs, and looks at the last time that the replica has."""
+    began, longest = time.monotonic(), 0.0
+    copy = storage.replica / "data/times"
+    with (storage.folder / "data/times").open("w", buffering=1) as file:
+        while (now := time.monotonic()) < began + BACKGROUND_SECONDS:
+            print(now, file=file)
+            whole_lines = copy.read_text().split("\n")[:-1] if copy.exists() else []
+            longest = max(longest, now - (float(whole_lines[-1]) if whole_lines else began))
+            time.sleep(BACKGROUND_PAUSE_SECONDS)
+    return longest
 
 
 def megabytes(pid: int) -> float:
@@ -76,7 +91,9 @@ def files(delay_ms: int, *, has_resources: bool) -> None:
         with scratch(CACHE) as work, plain(data, work) as storage:
             rows = [["plain", *times(storage)]]
         with scratch(CACHE) as work, fuse(data, work, delay_ms) as mirrored:
+            lag = longest_lag(mirrored)
             rows.append(["fuse", *times(mirrored)])
         print_table(("storage", "2 GB on the disks, MB/s", "writing a small file, µs", "reading it, µs"), rows)
+        print(f"background writes are on the replica after at most {lag:.2f} s")
         if has_resources:
             print_resources(data)

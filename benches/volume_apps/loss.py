@@ -3,8 +3,9 @@
 import random
 import sys
 import time
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import astuple, dataclass
 from pathlib import Path
 
 from testbed.differential.commands import Failure, until
@@ -15,8 +16,11 @@ from .containers import group
 from .load import CLIENTS, Load, Request, clients
 from .prepared import CACHE, prepared
 from .storages.base import Storage
-from .storages.fuse import fuse
+from .storages.fuse import Fuse
+from .storages.litestream import Litestream
 from .table import print_table
+
+type OpenReplicated = Callable[[Path, Path], AbstractContextManager[Fuse | Litestream]]
 
 ROUND_TRIP_MS = 30
 # A round without answered writes would show nothing, so the time until the cut begins when there are some.
@@ -24,7 +28,7 @@ FIRST_ANSWERS_SECONDS = 30
 MOST_SECONDS_UNTIL_CUT = 3.0
 # A slow app gets its timeout instead. Otherwise no write could both begin and be answered after the cut.
 LEAST_SECONDS_AFTER_CUT = 1.0
-HEAD = ("app", "rounds", "answered writes", "of them after the cut", "lost")
+HEAD = ("app", "rounds", "answered writes", "of them after the cut", "lost", "of them before the cut")
 
 
 @dataclass(frozen=True)
@@ -32,6 +36,8 @@ class Round:
     answered: int
     after_cut: int
     lost: int
+    lost_before_cut: int
+    """What a power loss would have cost."""
 
 
 def check_answers(load: Load) -> None:
@@ -39,16 +45,16 @@ def check_answers(load: Load) -> None:
         raise Failure(f"{len(load.written)} were answered; the last failure: {load.failures[-1:] or 'none'}")
 
 
-def play(kind: type[App], data: Path, seconds_until_cut: float, *, has_gate: bool) -> Round:
+def play(kind: type[App], data: Path, open_storage: OpenReplicated, seconds_until_cut: float) -> Round:
     with scratch(CACHE) as work:
-        with fuse(data, work, ROUND_TRIP_MS, has_gate=has_gate) as storage, group(kind, storage) as running:
+        with open_storage(data, work) as storage, group(kind, storage) as running:
             app = running.serve(work)
             app.site.seconds = app.short_seconds
             with clients(app, CLIENTS, [Request.WRITE]) as load:
                 until("the first writes", FIRST_ANSWERS_SECONDS, lambda: check_answers(load))
                 time.sleep(seconds_until_cut)
+                before_cut = set(load.written)
                 storage.cut()
-                before_cut = len(load.written)
                 time.sleep(max(LEAST_SECONDS_AFTER_CUT, app.short_seconds))
                 # Once the containers are gone, their port may be someone else's.
                 load.ending.set()
@@ -56,10 +62,10 @@ def play(kind: type[App], data: Path, seconds_until_cut: float, *, has_gate: boo
         answered = set(load.written)
         with group(kind, Storage(storage.replica)) as running:
             lost = answered - running.serve(work).has(answered)
-    return Round(len(answered), len(answered) - before_cut, len(lost))
+    return Round(len(answered), len(answered - before_cut), len(lost), len(lost & before_cut))
 
 
-def loss(kinds: Sequence[type[App]], rounds: int, seed: int, *, has_gate: bool) -> bool:
+def loss(kinds: Sequence[type[App]], open_storage: OpenReplicated, rounds: int, seed: int) -> bool:
     """Whether no answered write was lost."""
     data = {kind: prepared(kind) for kind in kinds}
     results: dict[str, list[Round]] = {}
@@ -68,7 +74,7 @@ def loss(kinds: Sequence[type[App]], rounds: int, seed: int, *, has_gate: bool) 
             for round_seed in range(seed, seed + rounds):
                 print(f"cutting {kind.name} with seed {round_seed}", file=sys.stderr)
                 seconds = random.Random(round_seed).uniform(0, MOST_SECONDS_UNTIL_CUT)
-                result = play(kind, data[kind], seconds, has_gate=has_gate)
+                result = play(kind, data[kind], open_storage, seconds)
                 print(f"  lost {result.lost} of {result.answered}", file=sys.stderr)
                 results.setdefault(kind.name, []).append(result)
     finally:
@@ -77,6 +83,5 @@ def loss(kinds: Sequence[type[App]], rounds: int, seed: int, *, has_gate: bool) 
     return not any(each.lost for played in results.values() for each in played)
 
 
-def row(app: str, played: Sequence[Round]) -> tuple[str, int, int, int, int]:
-    answered, after_cut = sum(each.answered for each in played), sum(each.after_cut for each in played)
-    return app, len(played), answered, after_cut, sum(each.lost for each in played)
+def row(app: str, played: Sequence[Round]) -> list[object]:
+    return [app, len(played), *map(sum, zip(*map(astuple, played), strict=True))]

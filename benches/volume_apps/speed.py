@@ -4,8 +4,8 @@ import os
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from contextlib import AbstractContextManager, ExitStack
+from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import median
 
@@ -24,8 +24,9 @@ type OpenStorage = Callable[[Path, Path], AbstractContextManager[Storage]]
 MIX = (Request.READ,) * 4 + (Request.WRITE,)
 # The time of the warm-up and of each latency, as a part of the time of the mix.
 SHORT_PART = 0.25
+TURNS = 5
 # A phase goes on until it has these, so that a slow app's median means something.
-LEAST_ANSWERS = 7
+LEAST_ANSWERS = 4
 POLL_SECONDS = 0.05
 SECTOR_BYTES = 512
 HEAD = ("app", "storage", "requests a second", "a read, ms", "a write, ms", "disk per write, kB", "an update, ms")
@@ -44,11 +45,11 @@ class Result:
         return self.requests_per_second, self.read_ms, self.write_ms, self.kb_per_write
 
 
-def disk_bytes(folder: Path) -> int | None:
-    """What the whole machine has written to the folder's block device, if it has one."""
+def disk_bytes(folder: Path) -> int:
+    """What the whole machine has written to the folder's block device; 0 if it has none."""
     device = folder.stat().st_dev
     counters = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
-    return int(counters.read_text().split()[6]) * SECTOR_BYTES if counters.exists() else None
+    return int(counters.read_text().split()[6]) * SECTOR_BYTES if counters.exists() else 0
 
 
 def phase(app: App, count: int, pattern: Sequence[Request], seconds: float) -> Load:
@@ -62,31 +63,61 @@ def phase(app: App, count: int, pattern: Sequence[Request], seconds: float) -> L
     return load
 
 
-def measure(app: App, storage: Storage, seconds: float) -> Result:
-    short = seconds * SHORT_PART
-    warm_up = phase(app, CLIENTS, MIX, short)
-    storage.settle()
-    storage.take_updates()
+@dataclass
+class Meter:
+    """Collects the figures of one storage over several turns."""
 
-    began = time.monotonic()
-    mix = phase(app, CLIENTS, MIX, seconds)
-    rate = len(mix.latencies) / (time.monotonic() - began)
-    updates = storage.take_updates()
+    app: App
+    storage: Storage
+    rates: list[float] = field(default_factory=list)
+    reads: list[float] = field(default_factory=list)
+    writes: list[float] = field(default_factory=list)
+    written: set[str] = field(default_factory=set)
+    disk_bytes: int = 0
+    update_seconds: list[float] = field(default_factory=list)
 
-    storage.settle()
-    reads = phase(app, 1, [Request.READ], short)
-    before = disk_bytes(CACHE)
-    writes = phase(app, 1, [Request.WRITE], short)
-    storage.settle()
-    after = disk_bytes(CACHE)
+    def run(self, count: int, pattern: Sequence[Request], seconds: float) -> list[float]:
+        load = phase(self.app, count, pattern, seconds)
+        self.written.update(load.written)
+        return load.latencies
 
-    written = {*warm_up.written, *mix.written, *writes.written}
-    if wrong := written ^ app.has(written | {"never-written"}):
-        raise Failure(f"{app.name} is wrong about {len(wrong)} of {len(written)} writes, such as {min(wrong)}")
-    if updates and (later := storage.take_updates()):
-        updates = Updates(updates.seconds, later.failed)
-    kb = None if before is None or after is None else (after - before) / 1000 / len(writes.written)
-    return Result(rate, median(reads.latencies) * 1000, median(writes.latencies) * 1000, kb, updates)
+    def take_turn(self, seconds: float) -> None:
+        self.storage.settle()
+        self.storage.take_updates()
+        began = time.monotonic()
+        self.rates.append(len(self.run(CLIENTS, MIX, seconds)) / (time.monotonic() - began))
+        if updates := self.storage.take_updates():
+            self.update_seconds += updates.seconds
+
+        self.storage.settle()
+        self.reads += self.run(1, [Request.READ], seconds * SHORT_PART)
+        before = disk_bytes(CACHE)
+        self.writes += self.run(1, [Request.WRITE], seconds * SHORT_PART)
+        self.storage.settle()
+        self.disk_bytes += disk_bytes(CACHE) - before
+
+    def result(self) -> Result:
+        if wrong := self.written ^ self.app.has(self.written | {"never-written"}):
+            count = f"{len(wrong)} of {len(self.written)}"
+            raise Failure(f"{self.app.name} is wrong about {count} writes, such as {min(wrong)}")
+        last = self.storage.take_updates()
+        updates = last and Updates(self.update_seconds, last.failed)
+        kb = self.disk_bytes / 1000 / len(self.writes) or None
+        return Result(median(self.rates), median(self.reads) * 1000, median(self.writes) * 1000, kb, updates)
+
+
+def measure(kind: type[App], storages: Mapping[str, OpenStorage], seconds: float) -> dict[str, Result]:
+    """The storages take turns, since a machine's speed drifts by more than they differ."""
+    with ExitStack() as stack:
+        meters: dict[str, Meter] = {}
+        for name, open_storage in storages.items():
+            work = stack.enter_context(scratch(CACHE))
+            storage = stack.enter_context(open_storage(prepared(kind), work))
+            meters[name] = Meter(stack.enter_context(group(kind, storage)).serve(work), storage)
+            meters[name].run(CLIENTS, MIX, seconds * SHORT_PART)
+        for meter in [*meters.values()] * TURNS:
+            meter.take_turn(seconds / TURNS)
+        return {name: meter.result() for name, meter in meters.items()}
 
 
 def figure_cell(value: float | None, plain: float | None) -> str:
@@ -112,14 +143,11 @@ def row(app: str, storage: str, results: Mapping[tuple[str, str], Result]) -> li
 
 
 def speed(kinds: Sequence[type[App]], storages: Mapping[str, OpenStorage], seconds: float) -> None:
-    data = {kind: prepared(kind) for kind in kinds}
     results: dict[tuple[str, str], Result] = {}
     try:
         for kind in kinds:
-            for name, open_storage in storages.items():
-                print(f"measuring {kind.name} on {name}", file=sys.stderr)
-                with scratch(CACHE) as work, open_storage(data[kind], work) as storage, group(kind, storage) as running:
-                    results[kind.name, name] = measure(running.serve(work), storage, seconds)
+            print(f"measuring {kind.name}", file=sys.stderr)
+            results |= {(kind.name, name): result for name, result in measure(kind, storages, seconds).items()}
     finally:
         if results:
             print_table(HEAD, (row(app, name, results) for app, name in results))

@@ -41,13 +41,14 @@ class Gitea(App):
 
     def __init__(self, site: Site) -> None:
         super().__init__(site)
-        self.url = f"http://127.0.0.1:{site.port}/{OWNER}/notes.git"
+        self.url = f"http://{site.address}:{site.port}/{OWNER}/notes.git"
         self.clone = mkdtemp(dir=site.folder)
         self.git("init", "--bare")
         self.commit("main", FIRST_FILES)
 
     def git(self, *words: str, stdin: str = "") -> str:
-        options = ("-C", self.clone, *(word for setting in GIT_SETTINGS for word in ("-c", setting)))
+        settings = (*GIT_SETTINGS, f"http.extraHeader=Host: {self.site.name}")
+        options = ("-C", self.clone, *(word for setting in settings for word in ("-c", setting)))
         return run("git", *options, *words, stdin=stdin, environment=GIT_ENVIRONMENT, seconds=self.site.seconds)
 
     def commit(self, branch: str, files: Mapping[str, str]) -> None:

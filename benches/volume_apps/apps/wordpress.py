@@ -15,7 +15,7 @@ cp -rL /usr/share/wordpress/. /data
 cp -rL /var/lib/wordpress/wp-content/. /data/wp-content
 mkdir -p /data/wp-content/mu-plugins
 cd /bench/wordpress
-cp wp-config.php comments.php /data
+cp wp-config.php install.php comments.php /data
 cp bench.php /data/wp-content/mu-plugins
 """
 MARIADB = "--no-defaults --datadir=/data"
@@ -36,7 +36,7 @@ class Wordpress(App):
 
     @override
     def set_up(self) -> None:
-        until("the installation", START_SECONDS, lambda: self.site.execute("php", "/bench/wordpress/install.php"))
+        until("the installation", START_SECONDS, lambda: self.site.get("/install.php"))
 
     @override
     def read(self) -> None:

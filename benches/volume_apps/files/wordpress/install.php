@@ -1,5 +1,5 @@
 <?php
-// Fails while the database starts. WordPress would exit with 0 then.
+// Fails while the database starts. WordPress would answer with a page of its own then.
 new mysqli('mariadb', 'wordpress', 'only-for-the-bench', 'wordpress');
 
 define('WP_INSTALLING', true);

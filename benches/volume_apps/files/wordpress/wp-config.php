@@ -4,7 +4,6 @@ define('DB_NAME', 'wordpress');
 define('DB_USER', 'wordpress');
 define('DB_PASSWORD', 'only-for-the-bench');
 define('DB_CHARSET', 'utf8mb4');
-// The port differs in each run.
 define('WP_HOME', 'http://' . ($_SERVER['HTTP_HOST'] ?? 'localhost'));
 define('WP_SITEURL', WP_HOME);
 define('DISABLE_WP_CRON', true);
