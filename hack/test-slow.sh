@@ -31,7 +31,7 @@ readonly -a nightly=(
     # They need other engines, Ansible, a gigabyte, or one more build of Pontoon.
     engines servers::nightly released::from_1_0 upgrade
     # They need the machine to themselves.
-    dashboard faults
+    dashboard faults real_apps
     # More cases of features that `make verify` tests too, for which its 150 minutes have no room.
     autoscale base_images compose::dumps drill pools services::everyday services::operations
     git_sync::a_compose git_sync::a_deploy_key git_sync::a_token git_sync::private git_sync::rules

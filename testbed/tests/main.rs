@@ -38,6 +38,7 @@ mod pools;
 mod ports;
 mod project_file;
 mod pushing;
+mod real_apps;
 mod recovery;
 mod released;
 mod replacing;

@@ -119,6 +119,7 @@ pub fn settings(folder: &str) -> Option<Settings> {
         replicas: 3,
         ledger_moves: false,
         more_databases: false,
+        real_apps: false,
         released: None,
         seed: 0,
         folder,

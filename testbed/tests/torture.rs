@@ -42,16 +42,20 @@ fn seeds() -> Result<()> {
     let sites: Option<usize> = variable("PONTOON_TORTURE_SITES")?;
     ensure!(matches!(sites, None | Some(3 | 5)), "there can be 3 or 5 sites");
     let released: Option<PathBuf> = variable("PONTOON_TORTURE_RELEASED")?;
+    let real_apps = variable::<String>("PONTOON_TORTURE_REAL_APPS")?.is_some();
     let mut failures = Vec::new();
     for seed in seeds {
         let Some(settings) = settings(&format!("seed-{seed}")) else { return Ok(()) };
         let sites = sites.unwrap_or(if seed % 5 == 0 { 5 } else { 3 });
         let replicas = if seed % 2 == 0 && sites == 3 && released.is_none() { 2 } else { 3 };
-        let settings = Settings { sites, seed, replicas, pace: Pace::Busy, released: released.clone(), ..settings };
-        let settings = Settings { more_databases: released.is_none(), ..settings };
+        // The real apps take a core by themselves.
+        let pace = if real_apps { Pace::Relaxed } else { Pace::Busy };
+        let settings = Settings { sites, seed, replicas, pace, released: released.clone(), ..settings };
+        let settings = Settings { more_databases: released.is_none() && !real_apps, real_apps, ..settings };
         let Err(error) = torture::run(&settings, &Schedule::of(seed, faults)) else { continue };
         let released = released.as_ref().map(|binary| format!(" RELEASED={}", binary.display())).unwrap_or_default();
-        let replay = format!("make torture SEEDS={seed} FAULTS={faults} SITES={sites}{released}");
+        let real_apps = if real_apps { " REAL_APPS=1" } else { "" };
+        let replay = format!("make torture SEEDS={seed} FAULTS={faults} SITES={sites}{released}{real_apps}");
         failures.push(format!("{error:#}\n  replay: {replay}"));
     }
     ensure!(failures.is_empty(), "{}", failures.join("\n"));

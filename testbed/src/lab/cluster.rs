@@ -37,6 +37,8 @@ const LOG_LINES: usize = 60;
 pub struct Options {
     /// Folders of the recipes and Procfile apps that will run. Machines have their run images, and cannot build others.
     pub sources: Vec<PathBuf>,
+    /// Further images of the host's Docker that machines have.
+    pub images: Vec<String>,
     /// Whether machines also have the image that upgrades PostgreSQL to its newest version.
     pub upgrades_postgres: bool,
     pub engine: Engine,
@@ -130,7 +132,8 @@ impl Lab {
         let (image, share) = (options.engine.machine()?, folder.path().join("share"));
         fs::create_dir(&share)?;
         let upgrader = options.upgrades_postgres.then(images::postgres_upgrader).transpose()?;
-        let seed = images::seed(&image, &options.sources, options.installed.is_some(), upgrader.as_deref().as_slice())?;
+        let more = Vec::from_iter(upgrader.iter().chain(&options.images).map(String::as_str));
+        let seed = images::seed(&image, &options.sources, options.installed.is_some(), &more)?;
         let volumes = vec![
             format!("{}:/usr/bin/pontoon:ro", program.display()),
             format!("{seed}:/seed:ro"),

@@ -125,7 +125,8 @@ impl Check {
                 ensure!(world.has_replicas() || losses.is_empty(), "{:?} is lost without a failover", losses[0][0]);
                 // The next scenario counts only its own.
                 world.journal.lost.lock().unwrap().extend(losses.iter().map(|lost| lost[0].number));
-                losses.into_iter().try_for_each(|lost| world.observer.check_loss(lost))
+                losses.into_iter().try_for_each(|lost| world.observer.check_loss(lost))?;
+                check_real_apps(world)
             }
             Self::OneWriter => history::check_one_writer(&world.journal.writers.written()),
             Self::Health => until_healthy(world, RECOVERY),
@@ -150,6 +151,13 @@ impl fmt::Display for Check {
             Self::Health => "the cluster becomes healthy without help",
         })
     }
+}
+
+fn check_real_apps(world: &World) -> Result<()> {
+    let Some(apps) = &world.real_apps else { return Ok(()) };
+    let writes = apps.writes(&world.lab, Site::A)?;
+    world.timeline.note(format_args!("the real apps: {writes}"));
+    writes.check()
 }
 
 pub(crate) fn after_faults(world: &World) -> Result<(), Failure> {

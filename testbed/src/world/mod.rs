@@ -29,7 +29,7 @@ use anyhow::{Result, anyhow};
 use tempfile::TempDir;
 
 use crate::lab::images::Engine;
-use crate::lab::{Api, Bucket, Database, Internet, Journal, Lab, Pace, Site};
+use crate::lab::{Api, Bucket, Database, Internet, Journal, Lab, Pace, RealApps, Site};
 pub use check::Check;
 use labels::LabelWriter;
 use observer::Observer;
@@ -61,6 +61,8 @@ pub struct Settings {
     pub ledger_moves: bool,
     /// Whether it also has a Valkey with a standby, a read-only attachment, and the image for a major upgrade.
     pub more_databases: bool,
+    /// Whether it also has the [`RealApps`].
+    pub real_apps: bool,
     /// A binary that the agent and the balancer of one site run until the operator upgrades them.
     pub released: Option<PathBuf>,
     /// For the operator's choices.
@@ -90,6 +92,8 @@ impl fmt::Display for Failure {
 }
 
 pub struct World {
+    // Dropped first, which ends their clients.
+    real_apps: Option<RealApps>,
     pub database: Database,
     pub journal: Journal,
     pub lab: Arc<Lab>,

@@ -13,7 +13,7 @@ use super::valkey::{self, ValkeyWriter};
 use super::{LabelWriter, Observer, Operator, RELEASED, SHOP, Settings, Timeline, Visitors, WEB, World, check, notes};
 use crate::cluster::{PATIENCE, output_of};
 use crate::lab::ledger::{self, Ledger};
-use crate::lab::{Bucket, Database, Installed, Internet, Journal, Lab, Options, Role, Site, images};
+use crate::lab::{Bucket, Database, Installed, Internet, Journal, Lab, Options, RealApps, Role, Site, images};
 use crate::until;
 
 const JOURNAL_PACE: Duration = Duration::from_millis(200);
@@ -33,8 +33,10 @@ impl World {
         let roles = vec![(RELEASED, Role::Agent), (RELEASED, Role::Balancer)];
         let mut sources = vec![images::in_repository("images/services/postgres"), ledger::app(), Journal::source()];
         sources.extend(settings.more_databases.then(|| images::in_repository("images/services/valkey")));
+        let real_apps = settings.real_apps.then(RealApps::prepare).transpose()?;
         let lab = Arc::new(Lab::start(&Options {
             sources,
+            images: Vec::from_iter(real_apps.as_ref().map(RealApps::image)),
             upgrades_postgres: settings.more_databases,
             engine: settings.engine,
             five_sites: true,
@@ -46,6 +48,7 @@ impl World {
         })?);
         timeline.note(format_args!("the lab is up: {settings:?}"));
         let world = Self {
+            real_apps,
             database: Database { ledger: Ledger::new(settings.pace), lab: Arc::clone(&lab) },
             journal: Journal::new(Arc::clone(&lab), settings.pace.pause(JOURNAL_PACE)),
             internet: Internet::start(&lab.machines)?,
@@ -111,6 +114,7 @@ impl World {
             let others = scope.spawn(others);
             with_database().and(others.join().expect("no panic"))
         })?;
+        self.real_apps.iter().try_for_each(|apps| apps.deploy(lab))?;
         self.timeline.note(format_args!("all apps are deployed"));
         Ok(())
     }
