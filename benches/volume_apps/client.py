@@ -33,6 +33,11 @@ class Site:
     def __post_init__(self) -> None:
         self._kept = Kept()
 
+    @property
+    def headers(self) -> dict[str, str]:
+        """With the second, a balancer that has a certificate sends no redirect."""
+        return {"Host": self.name, "X-Forwarded-Proto": "https"}
+
     def get(self, path: str) -> str:
         return self._request("GET", path, None, {}, 200)
 
@@ -52,7 +57,7 @@ class Site:
         self._kept.connection = connection
         self._kept.requests += 1
         try:
-            connection.request(method, path, body, {"Host": self.name, **headers})
+            connection.request(method, path, body, {**self.headers, **headers})
             response = connection.getresponse()
             text = response.read().decode(errors="replace")
         except (OSError, HTTPException) as error:

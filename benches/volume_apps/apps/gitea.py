@@ -47,7 +47,7 @@ class Gitea(App):
         self.commit("main", FIRST_FILES)
 
     def git(self, *words: str, stdin: str = "") -> str:
-        settings = (*GIT_SETTINGS, f"http.extraHeader=Host: {self.site.name}")
+        settings = (*GIT_SETTINGS, *(f"http.extraHeader={name}: {value}" for name, value in self.site.headers.items()))
         options = ("-C", self.clone, *(word for setting in settings for word in ("-c", setting)))
         return run("git", *options, *words, stdin=stdin, environment=GIT_ENVIRONMENT, seconds=self.site.seconds)
 
