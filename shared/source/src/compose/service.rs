@@ -132,6 +132,8 @@ impl Service {
         notes.extend(may_spread.then(|| {
             format!("further servos of {name} may run on other hosts, where they get requests from balancers but not from other services")
         }));
+        let misplaced = node.take("x-pontoon").is_set();
+        notes.extend(misplaced.then(|| format!("x-pontoon is ignored in {name}; move it to the top level")));
         notes.extend(node.ignored());
         Ok(service)
     }

@@ -167,6 +167,14 @@ fn ignored_keys_of_a_health_check_are_named() {
 }
 
 #[test]
+fn our_extension_is_named_where_it_is_wrong() {
+    let notes = with_keys("ports: [80], x-pontoon: { replicas: 2 }").unwrap().notes;
+    assert_eq!(notes, ["x-pontoon is ignored in a; move it to the top level"]);
+    let refused = with_files("x-pontoon: { replicas: 3 }\nservices: { a: { image: a } }", &[]).err().unwrap();
+    assert!(format!("{refused:#}").contains("x-pontoon: replicas must be 1 or 2"), "{refused:#}");
+}
+
+#[test]
 fn services_start_in_order_and_other_keys_are_named() {
     let yaml = "models: {}\nservices:\n  a: { image: a, ports: [80], labels: [a], restart: always }\n  b: { image: b, depends_on: [shop] }\n  shop: { image: c, container_name: My_DB }";
     let project = with_files(yaml, &[]).unwrap();
