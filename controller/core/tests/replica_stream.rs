@@ -168,3 +168,41 @@ fn a_replica_is_ready_only_while_it_is_in_sync() {
     assert!(matches!([1, 2].map(readiness), [Readiness::UnderWay(_), Readiness::UnderWay(_)]));
     assert_eq!([3, 4].map(readiness), [Readiness::Ready, Readiness::Hindered("the replica is gone".into())]);
 }
+
+#[test]
+fn advice_names_a_replica_whose_host_is_down_too() {
+    let mut world = in_sync(Failover::Manual);
+    ["c", "a"].into_iter().for_each(|host| lose(&mut world, host));
+    let advice = pontoon_core::data::recovery::advice(&world.state, &app());
+    assert!(advice.starts_with("bring back c") && advice.ends_with("there is no other copy"), "{advice}");
+    refused(start(&mut world, use_replica(Takeover::Forced)), RejectedKind::Conflict, "on c, which is down");
+}
+
+#[test]
+fn a_replica_outlives_a_restore_or_removal_of_volumes_whose_host_is_down() {
+    for is_restored in [true, false] {
+        let mut world = in_sync(Failover::Manual);
+        snapshot(&mut world);
+        let replica = copies(&world).replica.unwrap();
+        lose(&mut world, "a");
+        if is_restored {
+            start(&mut world, VolumeAction::restore(1, Some(name("d")))).unwrap();
+            finish(&mut world).unwrap();
+        } else {
+            world.apply(RemoveVolume { app: app(), volume: "data".into() }).unwrap();
+        }
+        advance(&mut world);
+
+        let location = Location::on(&replica.host, replica.folders(&app())["data"].clone());
+        let kept = copies(&world).leftovers.into_iter().find(|one| one.location == location).unwrap();
+        assert!(kept.delete_at.is_none() && kept.has_writes_after.is_some(), "{kept:?}");
+
+        pass(&mut world, Duration::from_secs(60));
+        let replaced = Location::on(&host(&world), world.state.volumes_of(&app()).unwrap().folders()["data"].clone());
+        start(&mut world, VolumeAction::restore(kept.saved_as.unwrap().number, None)).unwrap();
+        finish(&mut world).unwrap();
+        let lacking =
+            copies(&world).leftovers.into_iter().filter_map(|one| Some((one.location, one.has_writes_after?)));
+        assert_eq!(Vec::from_iter(lacking), [(replaced, kept.since)], "it now lacks what it wrote in between");
+    }
+}

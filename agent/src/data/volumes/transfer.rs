@@ -27,6 +27,7 @@ use crate::host::disk;
 use crate::host::new_folder::{NewFolder, remove};
 use crate::runtime::docker::UID;
 use crate::runtime::exec::Exec;
+use crate::runtime::mirrors::is_mirrored;
 use crate::runtime::{FoundState, Runtime};
 
 /// Twice the time that servos have to stop.
@@ -90,6 +91,7 @@ impl Volumes {
                 let (roots, mut packer) = (self.paths(&folders)?, Packer::default());
                 let reading = if stopped { Reading::Stopped } else { Reading::Instant };
                 let work = self.work_folder(&roots, "archive")?;
+                Receiver::finish_update(&roots)?;
                 self.read(&app, &roots, &work, reading, |view| packer.write(view, &mut out))?;
             }
             Transfer::Dump { servo, command } => self.dump(servo, &command, &mut out)?,
@@ -173,7 +175,8 @@ impl Volumes {
     /// The folder in which one kind of transfer of these volumes keeps its files.
     pub(super) fn work_folder(&self, roots: &Roots, name: &str) -> io::Result<WorkFolder> {
         if let Some(missing) = roots.values().find(|root| !root.is_dir()) {
-            return Err(io::Error::other(format!("the volume {} is missing", missing.display())));
+            let what = if is_mirrored(missing) { "waits for its mirror to restart" } else { "is missing" };
+            return Err(io::Error::other(format!("the volume {} {what}", missing.display())));
         }
         let path = folder::state_of(roots)?.join(name);
         let (_lock, scratch) = (folder::lock(&path)?, path.join("scratch"));

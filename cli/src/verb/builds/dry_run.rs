@@ -219,7 +219,7 @@ fn print(format: Format, packed: &Upload, detected: Detected, proposal: Option<&
     if detected.language != Language::Static {
         let has_web = detected.processes.contains_key(&ProcessName::web()) && !detected.builder.is_image();
         rules.extend(has_web.then_some("web must listen on 0.0.0.0, at the port in $PORT"));
-        rules.push("files that it writes outside of volumes are lost at each deploy and restart");
+        rules.push("uploads and database files that it writes outside of volumes become a volume; caches are lost");
     }
     let (build, needs) = (&detected.manifest.build.command, Needs::of(&detected)?);
     let plan = detected.plan_lines();

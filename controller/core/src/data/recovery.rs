@@ -30,6 +30,12 @@ impl DataCopy {
         }
     }
 
+    /// Whether it is a replica that answers have waited for. It is then newer than its time.
+    pub fn is_in_sync(&self, state: &State, app: &AppName) -> bool {
+        let replica = volume_replica::current(state, app).filter(|_| matches!(self, Self::Replica(_)));
+        replica.is_some_and(|replica| replica.streaming.is_in_sync())
+    }
+
     /// The longest time whose writes a failure of the volumes' host can cost, as long as copies are made as they are now.
     pub fn most_lost(&self, state: &State, app: &AppName, now: Timestamp) -> Option<Duration> {
         let age = now.since(self.time()?);
@@ -69,10 +75,23 @@ pub fn advice(state: &State, app: &AppName) -> String {
 
 /// The same for an app that has no members, or has lost all of them.
 pub(crate) fn advice_without_members(state: &State, app: &AppName) -> String {
-    match state.volumes_of(app).and_then(|row| newest_copy(state, row)) {
-        Some(copy) => format!("`{}` continues on its newest copy", copy.command(state, app)),
-        None => "there is no copy to restore".to_owned(),
+    let row = state.volumes_of(app);
+    let command = row.and_then(|row| newest_copy(state, row)).map(|copy| copy.command(state, app));
+    let wait = |host| format!("bring back {host}, whose replica is its newest copy, and fail over to that");
+    match (row.and_then(|row| absent_replica(state, row)), command) {
+        (None, Some(command)) => format!("`{command}` continues on its newest copy"),
+        (None, None) => "there is no copy to restore".to_owned(),
+        (Some(host), Some(command)) => format!("{}; otherwise `{command}` continues on an older one", wait(host)),
+        (Some(host), None) => format!("{}; there is no other copy", wait(host)),
     }
+}
+
+/// The host of a replica that is lost, but would be better than the [`newest_copy`].
+pub fn absent_replica<'a>(state: &'a State, row: &VolumesRow) -> Option<&'a HostName> {
+    let replica = volume_replica::current(state, &row.app).filter(|one| state.host_is(&one.host, HostState::Lost))?;
+    let synced_at = replica.synced_at?;
+    let is_newer = |other: DataCopy| other.time().is_some_and(|at| replica.streaming.is_in_sync() || at < synced_at);
+    newest_copy(state, row).is_none_or(is_newer).then_some(&replica.host)
 }
 
 /// The newest copy that is on no lost host.
@@ -82,9 +101,7 @@ pub fn newest_copy(state: &State, row: &VolumesRow) -> Option<DataCopy> {
         return Some(DataCopy::Standby(standby.clone()));
     }
     let replica = usable_replica(state, row);
-    // It is newer than its time, which is only that of its last confirmation.
-    let is_in_sync = volume_replica::current(state, &row.app).is_some_and(|one| one.streaming.is_in_sync());
-    if is_in_sync && replica.is_some() {
+    if replica.as_ref().is_some_and(|copy| copy.is_in_sync(state, &row.app)) {
         return replica;
     }
     [restorable(state, row), replica].into_iter().flatten().max_by_key(DataCopy::time)

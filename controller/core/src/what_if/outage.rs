@@ -9,7 +9,7 @@ use pontoon_model::{
     Timestamp, VolumesRow,
 };
 
-use crate::data::recovery::{DataCopy, newest_copy};
+use crate::data::recovery::{DataCopy, absent_replica, newest_copy};
 use crate::data::replication::Members;
 use crate::data::{volume_replica, volumes};
 use crate::planner::op::Op;
@@ -110,7 +110,8 @@ fn of_volumes(
 ) -> Effect {
     let (app, copy) = (&row.app, newest_copy(after, row));
     if volume_replica::wanted(after, app) != Some(Failover::Auto) || !outage.has_quorum {
-        return Effect::LosesVolumes { copy, why: None };
+        let why = absent_replica(after, row).map(|host| format!("its replica is on {host}, which is down too"));
+        return Effect::LosesVolumes { copy, why };
     }
     let replica = match volume_replica::usable(after, app, Takeover::Automatic, now) {
         Ok(replica) => replica,

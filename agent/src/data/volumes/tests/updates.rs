@@ -70,6 +70,16 @@ async fn an_update_that_is_cut_off_changes_nothing() {
     assert!(update(&source, &replica, 4).await.len() < 310_000);
 }
 
+#[tokio::test]
+async fn a_former_replica_is_read_only_after_its_interrupted_update() {
+    let (source, replica) = (Host::with("echo 1 >a"), Host::new());
+    update(&source, &replica, 1).await;
+    source.sh("echo 22 >a");
+    fs::write(state_folder(&replica).join("journal.2"), changes(&source, Some(1), 2).await).unwrap();
+    replica.output(Transfer::Pack { app: "shop".parse().unwrap(), folders: folders(2), stopped: false }).await.unwrap();
+    assert_eq!(fs::read_to_string(replica.volume(2).join("a")).unwrap(), "22\n");
+}
+
 /// The crash comes after some of the journal's changes, or after all.
 #[tokio::test]
 async fn random_changes_arrive_also_if_the_agent_dies_while_it_applies_them() {

@@ -118,6 +118,14 @@ impl Receiver {
         self.settle()
     }
 
+    /// For whoever reads folders that may have been a replica.
+    pub(in crate::data::volumes) fn finish_update(roots: &Roots) -> io::Result<()> {
+        if folder::number_after(&folder::state_of(roots)?, JOURNAL)?.is_none() {
+            return Ok(());
+        }
+        Self::lock(roots.clone())?.settle().map(drop)
+    }
+
     fn settle(&self) -> io::Result<CopyState> {
         let (journal, applied) = (self.id_after(JOURNAL)?, self.id_after(APPLIED)?);
         let Some(update) = journal.or(applied) else { return Ok(CopyState::Empty) };

@@ -38,13 +38,16 @@ pub(super) async fn fail_over(session: &Session, FailoverArgs { force, app, yes 
     let data = session.client.send(call::show_data(&app)).await?;
     let (old, mut how) = (task::host(&data), Takeover::Planned);
     // Without a whole replica, the cluster says what is missing.
-    if let Some(Replica { synced_at: Some(at), source_up, loses_nothing, .. }) = data.replica
+    if let Some(Replica { synced_at: Some(at), source_up, loses_nothing, stream, .. }) = data.replica
         && (force || !source_up)
     {
         let condition =
             if source_up { String::new() } else { format!(". Make sure that {old} is off, or both may write") };
         let which = match loses_nothing && !data.went_back {
             true => ", which has every answered write to its volumes".to_owned(),
+            false if stream == StreamState::InSync && !source_up && !data.went_back => {
+                format!(", which has every answered write, unless {old} is only cut off and has gone on{condition}")
+            }
             false => format!(" of {} ({}), which may lack later writes{condition}", utc(at), ago(Some(at))),
         };
         yes.confirm(&app, &format!("continues {app} on its replica{which}"))?;

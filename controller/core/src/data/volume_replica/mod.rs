@@ -157,15 +157,19 @@ pub fn due<'a>(state: &'a State, app: &AppName, now: Timestamp) -> Option<&'a Re
 /// The replica that the app can continue on, or why there is none.
 pub fn usable<'a>(state: &'a State, app: &AppName, how: Takeover, now: Timestamp) -> Result<&'a Replica, Rejected> {
     let (Some(replica), Some(row)) = (current(state, app), state.volumes_of(app)) else {
-        return Err(Rejected::conflict(format!(
-            "{app} has no replica of its volumes; {}",
-            recovery::advice(state, app)
-        )));
+        let step = match state.readable_volumes(app).is_ok() && state.replicated(app).is_none() {
+            true => format!("`pontoon volume move --app {app}` takes them to another host"),
+            false => recovery::advice(state, app),
+        };
+        return Err(Rejected::conflict(format!("{app} has no replica of its volumes; {step}")));
     };
     let refused = |why: String| Err(Rejected::conflict(why));
     let Some(synced_at) = replica.synced_at else {
         return refused(format!("the first copy to the replica of {app} on {} has not finished", replica.host));
     };
+    if !state.host_is(&replica.host, HostState::Up) {
+        return refused(format!("the replica of {app} is on {}, which is down; bring that host back", replica.host));
+    }
     volumes::hosts_for(state, app, volumes::total_memory(state, app), Some(&replica.host), None)?;
     let age = now.since(synced_at);
     let awaits_stream = !matches!(replica.streaming, Streaming::Off | Streaming::Unavailable { .. });

@@ -26,10 +26,7 @@ pub fn changeable_release<'a>(
     app: &AppName,
     replica: Option<Failover>,
 ) -> Result<&'a Release, Rejected> {
-    if state.group_of(app).is_some() || state.group_named(app).is_some() {
-        let why = format!("{app} belongs to a compose file; set `replicas` under `x-pontoon` there");
-        return Err(Rejected::conflict(why));
-    }
+    check_no_group(state, app)?;
     let live = state.live_release(app).filter(|release| !release.settings.volumes.is_empty());
     let live = live.ok_or_else(|| Rejected::conflict(format!("{app} has no live release with volumes")))?;
     let refusal = if state.app(app).is_some_and(|row| row.deployment.is_some()) {
@@ -40,6 +37,15 @@ pub fn changeable_release<'a>(
         return replica.map_or(Ok(()), |_| super::check_sites(state, app)).map(|()| &**live);
     };
     Err(Rejected::conflict(format!("{app} {refusal}")))
+}
+
+/// Neither a group nor one of its services has a setting of its own.
+pub fn check_no_group(state: &State, app: &AppName) -> Result<(), Rejected> {
+    if state.group_of(app).is_some() || state.group_named(app).is_some() {
+        let why = format!("{app} belongs to a compose file; set `replicas` under `x-pontoon` there");
+        return Err(Rejected::conflict(why));
+    }
+    Ok(())
 }
 
 /// For a release that is being made.

@@ -128,6 +128,7 @@ impl State {
         }
         self.make_idle(app)?;
         self.dissolve_members(app, "it was removed");
+        self.keep_replica(app, None);
         self.set_aside(app, |name| name == volume, "it was removed", None);
         self.begin_new_history(app);
         Ok(Reply::Done)

@@ -3,10 +3,12 @@
 
 use pontoon_model::operations::{Step, StepResult};
 use pontoon_model::{
-    AppName, HostName, HostState, Location, PostgresVersion, RecoveryTarget, Replaced, SavedAs, VolumeAction,
-    VolumeTask, VolumesRow,
+    AppName, HostName, HostState, Location, PostgresVersion, RecoveryTarget, Replaced, SavedAs, Timestamp,
+    VolumeAction, VolumeTask, VolumesRow,
 };
 
+use crate::data::volume_replica;
+use crate::level::STREAMS;
 use crate::outcome::Rejected;
 use crate::state::State;
 
@@ -40,6 +42,43 @@ impl State {
         if has_any {
             self.note_task_result(&old.app, task, StepResult::Replaced(number));
         }
+    }
+
+    /// Call it before volumes are replaced or given up. If their host is down, their replica may be the newest copy that
+    /// anybody will see again, so it stays until it is pruned. The app goes on with its data of `continues_at`, or none.
+    pub(super) fn keep_replica(&mut self, app: &AppName, continues_at: Option<Timestamp>) {
+        let row = self.volumes_of(app).filter(|row| !self.host_is(&row.host, HostState::Up));
+        let created_at = row.and_then(|row| row.volumes.values().map(|volume| volume.created_at).min());
+        let replica = volume_replica::current(self, app).filter(|_| self.feature_level() >= STREAMS).cloned();
+        let Some((created_at, replica)) = created_at.zip(replica.filter(|one| one.synced_at.is_some())) else { return };
+        let after = continues_at.unwrap_or(created_at);
+        let is_newer = replica.streaming.is_in_sync() || replica.synced_at > Some(after);
+        let (number, task, postgres) = (self.next_snapshot_number(app), self.header.index, self.version_to_record(app));
+        self.discard_replica(app, "it was the replica of volumes whose host was down", None);
+        self.change_copies(app, |copies| {
+            let added = copies.leftovers.iter_mut().rev().zip(replica.of.into_keys().rev());
+            for (leftover, volume) in added {
+                leftover.saved_as = Some(SavedAs { number, volume, task, postgres, by_upgrade: false });
+                leftover.has_writes_after = is_newer.then_some(after);
+            }
+            copies.snapshots_made = number;
+        });
+    }
+
+    /// After files with writes that the app lacked have been restored, it lacks those that it has made without them.
+    /// The leftovers from `known` on have these.
+    pub(super) fn note_writes_brought_back(&mut self, app: &AppName, number: u32, known: usize) {
+        if self.feature_level() < STREAMS {
+            return;
+        }
+        self.change_copies(app, |copies| {
+            let (earlier, set_aside) = copies.leftovers.split_at_mut(known);
+            for restored in earlier.iter_mut().filter(|one| one.saved_as.as_ref().is_some_and(|n| n.number == number)) {
+                if restored.has_writes_after.take().is_some() {
+                    set_aside.iter_mut().for_each(|one| one.has_writes_after = Some(restored.since));
+                }
+            }
+        });
     }
 
     /// Whether these former volumes of `source` can become those of `app`, on the host `to`.

@@ -244,7 +244,7 @@ impl State {
         self.standby_of(app).cloned().ok_or_else(none)
     }
 
-    pub(super) fn readable_volumes(&self, app: &AppName) -> Result<&VolumesRow, Rejected> {
+    pub(crate) fn readable_volumes(&self, app: &AppName) -> Result<&VolumesRow, Rejected> {
         let row = self.volumes_of(app).filter(|row| !row.volumes.is_empty());
         let row = row.ok_or_else(|| Rejected::not_found(format!("{app} has no volumes; see `pontoon volume list`")))?;
         let why = match self.host(&row.host).filter(|host| host.state == HostState::Up) {
@@ -490,6 +490,9 @@ impl State {
         let moves = old.as_ref().is_some_and(|row| row.host != *to);
         // The copies of the others are deleted with the attempt.
         let names = if moves || task.only.is_empty() { names } else { &(names & &task.only) };
+        if matches!(task.action, VolumeAction::Restore { .. }) {
+            self.keep_replica(app, older_volumes::time_of_copy(self, app, &task.action));
+        }
         let known = self.copies_of(app).map_or(0, |copies| copies.leftovers.len());
         let were_older = self.older_volumes(app).is_some();
         self.set_aside(app, |name| moves || names.contains(name), &why, delete_at);
@@ -510,6 +513,8 @@ impl State {
             self.change_copies(app, |copies| {
                 copies.leftovers[known..].iter_mut().for_each(|old| old.has_writes_after = synced_at)
             });
+        } else if let VolumeAction::Restore { snapshot, from: None, .. } = task.action {
+            self.note_writes_brought_back(app, snapshot, known);
         }
         let mut volumes = self.volumes_of(app).map(|row| row.volumes.clone()).unwrap_or_default();
         for name in names {

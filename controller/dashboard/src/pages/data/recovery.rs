@@ -59,9 +59,14 @@ pub(super) fn draw(data: &AppData, own: Option<&Service>, standby: Option<&Servi
         .0
         .is_empty()
         .then_some("Your role does not allow that. Ask an admin of its project, since other ways lose more.");
+    let replica = data.replica.as_ref().filter(|replica| replica.synced_at.is_some());
+    let absent = replica.and_then(|replica| replica.host.as_ref()).filter(|host| !volumes::may_be_up(hosts, host));
+    let absent = absent.map(|host| {
+        format!("Its replica is on {host}, which is down too. Bring that host back if you can, and fail over to it.")
+    });
     card("Recover")
         .about("If the host returns with its disk, nothing is lost. If it will not:")
-        .show(html! { p { (about) } div.actions { (button) } (notices(Tone::Warning, forbidden)) })
+        .show(html! { (notices(Tone::Warning, absent)) p { (about) } div.actions { (button) } (notices(Tone::Warning, forbidden)) })
 }
 
 async fn restore(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

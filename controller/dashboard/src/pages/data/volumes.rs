@@ -83,6 +83,8 @@ pub(super) fn draw(data: &AppData, hosts: &[Host], is_database: bool, is_lost: b
     let adopt = action(Endpoint::AdoptFiles, app, "adopt", "Keep written files")
         .ask("What the app has written outside its volumes moves into volumes. It restarts, and stays on one host.");
     let moving = html! { (moving) @if !is_database && !is_lost && data.apps == [app.clone()] { (adopt) } };
+    let can_replicate = !is_database && !is_lost && data.apps == [app.clone()] && !data.volumes.is_empty();
+    let moving = html! { (moving) @if can_replicate { (replica_setting(data)) } };
     // For a lost host, it is at the top of the page.
     let failover = (!is_lost).then(|| failover_form(data, hosts)).flatten().unwrap_or_default();
     html! {
@@ -92,6 +94,17 @@ pub(super) fn draw(data: &AppData, hosts: &[Host], is_database: bool, is_lost: b
         }
         @if !data.leftovers.is_empty() { (leftovers(data)) }
     }
+}
+
+fn replica_setting(data: &AppData) -> Markup {
+    let set = |count: u32, verb| action(Endpoint::SetReplicas, &data.app, "replicas", verb).hidden("replicas", count);
+    if data.replica.is_some() {
+        return set(1, "Stop replicating").ask("It restarts, and no longer survives the loss of its host.");
+    }
+    let failover = Field::select("failover", "Failover", [("auto", "Automatic"), ("manual", "When I say so")]).wide();
+    set(2, "Add a replica")
+        .fields([failover])
+        .dialog("It restarts, and its volumes get a copy in another site. Answers to writes then wait for that copy.")
 }
 
 fn disown(app: &AppName, volume: &pontoon_api::data::volumes::Volume) -> Markup {
@@ -122,6 +135,11 @@ pub(super) fn failover_form(data: &AppData, hosts: &[Host]) -> Option<Markup> {
         true if data.went_back => format!("The app continues on its files of {synced} UTC. The others are set aside."),
         true => "The app restarts there, and loses no write.".to_owned(),
         false if replica.loses_nothing => "The app starts there, with every answered write to its volumes.".to_owned(),
+        false if replica.stream == StreamState::InSync => {
+            "The app starts there, with every answered write, unless the \
+            host of the volumes is only cut off and has gone on. Make sure that it is off, or both may write."
+                .to_owned()
+        }
         false => format!(
             "The app may lose what it wrote after {synced} UTC. Make sure that the host of the volumes is off, or \
              both may write."
@@ -141,6 +159,8 @@ fn replica(replica: &Replica, failover: &Markup) -> Markup {
                 (fact("Replica on", or_dash(replica.host.as_ref())))
                 @if replica.stream == StreamState::InSync {
                     (fact("Updated", "in sync, with every answered write"))
+                } @else if replica.stream == StreamState::Alone {
+                    (fact("Last in sync", time_or(replica.synced_at.map(|at| at.0), "never")))
                 } @else {
                     (fact("Updated", time_or(replica.synced_at.map(|at| at.0), "not yet")))
                 }
@@ -190,7 +210,10 @@ async fn move_to(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
 }
 
 async fn use_replica(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    let how = if form.is_on("forced") { Takeover::Forced } else { Takeover::Planned };
+    let data = form.send(call::show_data(&app)).await?;
+    // The host may have returned since the page was drawn.
+    let needs_force = data.went_back || data.replica.is_some_and(|replica| !replica.source_up);
+    let how = if form.is_on("forced") && needs_force { Takeover::Forced } else { Takeover::Planned };
     start(&form, &app, VolumeAction::UseReplica { how, synced_at: None }).await
 }
 

@@ -86,6 +86,7 @@ pub(crate) async fn set_replicas(
     Snapshot(state): Snapshot,
     Json(mut body): Json<SetReplicas>,
 ) -> ApiResult<Applied<ReplicasSet>> {
+    volume_replica::setting::check_no_group(&state, &app)?;
     find_app(&state, &app)?;
     let of_volumes = volume_replica::wanted(&state, &app);
     // Asking for two copies again must not turn their automatic failover off.

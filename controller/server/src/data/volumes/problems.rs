@@ -60,9 +60,11 @@ fn host_lost(state: &State, row: &App, volumes: &VolumesRow) -> Option<Problem> 
     let release = state.live_release(&row.name)?;
     let is_wanted = release.processes.keys().any(|process| row.scale_of(process).count.total() > 0);
     (is_wanted && !release.settings.volumes.is_empty() && state.host_is(host, HostState::Lost)).then_some(())?;
-    let time = recovery::newest_copy(state, volumes).and_then(|copy| copy.time());
-    let time = time.map(|at| format!(", of {}", clock::rfc3339(at.0 / 1000))).unwrap_or_default();
-    let next = format!("{}{time}", recovery::advice(state, app));
+    let which = recovery::newest_copy(state, volumes).and_then(|copy| match copy.is_in_sync(state, app) {
+        true => Some(", which was in sync".to_owned()),
+        false => Some(format!(", of {}", clock::rfc3339(copy.time()?.0 / 1000))),
+    });
+    let next = format!("{}{}", recovery::advice(state, app), which.unwrap_or_default());
     let problem =
         Problem::of_app(Critical, Kind::VolumeHostLost, app, format!("its volumes are on {host}, which is lost"));
     Some(problem.next_step(match state.volume_task(app).map(|task| &task.action) {
@@ -179,7 +181,8 @@ fn replica_unusable(state: &State, VolumesRow { app, host, .. }: &VolumesRow, no
     let is_due = state.host_is(host, HostState::Lost) && volume_replica::wanted(state, app) == Some(Failover::Auto);
     let how = if is_due && state.volume_task(app).is_none() { Takeover::Automatic } else { Takeover::Forced };
     let why = volume_replica::usable(state, app, how, now).err()?.message;
-    Some(Problem::of_app(Warning, Kind::ReplicaUnusable, app, format!("it cannot fail over: {why}")))
+    let by_itself = if how == Takeover::Automatic { " by itself" } else { "" };
+    Some(Problem::of_app(Warning, Kind::ReplicaUnusable, app, format!("it cannot fail over{by_itself}: {why}")))
 }
 
 /// Until somebody has pruned the files that have them.
@@ -190,15 +193,19 @@ fn writes_lost(leftovers: &[Leftover], app: &AppName) -> Option<Problem> {
         let Some(after) = leftover.has_writes_after else { continue };
         let [from, to] = [after, leftover.since].map(|time| clock::rfc3339(time.0 / 1000));
         times.push(format!("between {from} and {to}"));
-        folders.push(format!("{} has the newer files in volumes/{}", leftover.location.place, leftover.location.path));
+        folders.push(format!("{} has those files in volumes/{}", leftover.location.place, leftover.location.path));
     }
     // Each volume of a failover has the same times.
     times.dedup();
     if times.is_empty() {
         return None;
     }
-    let message = format!("it failed over to its replica, and may lack what it wrote {}", times.join(", and "));
-    let step = format!("{}; copy what you need, and run `pontoon volume prune --app {app}`", folders.join(", "));
+    let message = format!("it may lack what it wrote {}", times.join(", and "));
+    let step = format!(
+        "{}; copy what you need on that host, and then run `pontoon volume prune --app {app}`. To continue on \
+         them instead, restore their number from `pontoon volume show --app {app}`",
+        folders.join(", ")
+    );
     Some(Problem::of_app(Warning, Kind::WritesLost, app, message).next_step(step))
 }
 

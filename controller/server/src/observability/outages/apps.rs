@@ -9,7 +9,7 @@ use pontoon_core::State;
 use pontoon_core::data::recovery::DataCopy;
 use pontoon_core::data::volume_replica;
 use pontoon_core::what_if::outage::Effect;
-use pontoon_model::{AppName, Engine, Failover, Layout, ProcessName, ServiceSettings, Timestamp};
+use pontoon_model::{AppName, Engine, Failover, HostState, Layout, ProcessName, Replica, ServiceSettings, Timestamp};
 
 use super::{Failure, gap, join};
 
@@ -53,7 +53,7 @@ pub(super) fn gap_of(
         }
         Effect::LosesVolumes { copy, why } => {
             let what = format!("{}{}", recovery(state, app, copy.as_ref(), now), because(why));
-            (GapKind::Data, Critical, what, Some(protection(state, app, failure)))
+            (GapKind::Data, Critical, what, can_be_protected(state, app).then(|| protection(state, app, failure)))
         }
         Effect::ElectsPrimary if state.engine_of(app) == Engine::Valkey => {
             let what = "pauses until its standby has taken over, and loses up to a second of writes, except those \
@@ -116,6 +116,11 @@ fn lost_since(effect: &Effect) -> Option<Timestamp> {
 
 /// The worst case: the failure may come just before the copy is renewed.
 fn loss(state: &State, app: &AppName, copy: &DataCopy, now: Timestamp) -> String {
+    if copy.is_in_sync(state, app) {
+        let is_certain = volume_replica::current(state, app).is_some_and(Replica::is_lossless);
+        let condition = if is_certain { "" } else { ", unless its host is only cut off and goes on alone" };
+        return format!("loses no answered write to its volumes{condition}");
+    }
     let Some(most) = copy.most_lost(state, app, now) else { return "may lose its last commits".into() };
     let time = match most.as_secs() {
         seconds @ ..120 => format!("{seconds} s"),
@@ -128,6 +133,11 @@ fn loss(state: &State, app: &AppName, copy: &DataCopy, now: Timestamp) -> String
 fn recovery(state: &State, app: &AppName, copy: Option<&DataCopy>, now: Timestamp) -> String {
     let Some(copy) = copy else { return "is down and loses all its data, of which no copy is left".into() };
     format!("is down until `{}`, and {}", copy.command(state, app), loss(state, app, copy, now))
+}
+
+/// It is too late for volumes whose host is lost.
+pub(super) fn can_be_protected(state: &State, app: &AppName) -> bool {
+    state.volumes_of(app).is_none_or(|row| !state.host_is(&row.host, HostState::Lost))
 }
 
 /// What would make it fail over by itself.

@@ -11,7 +11,7 @@ use pontoon_model::{AppName, Engine, Failover, Layout, MemoryBytes, ProcessName,
 
 /// `None` if there is none, or it would be refused. `measured` has the sizes of volumes.
 pub(super) fn of(state: &State, app: &AppName, effect: &Effect, measured: &[Volume]) -> Option<Remedy> {
-    volume_replica::check_sites(state, app).ok()?;
+    volume_replica::check_sites(state, app).ok().filter(|()| super::apps::can_be_protected(state, app))?;
     let data =
         measured.iter().filter(|volume| volume.app == *app).map(|volume| volume.used).sum::<Option<MemoryBytes>>();
     if matches!(effect, Effect::LosesVolumes { .. }) && can_stream(state, app) {
