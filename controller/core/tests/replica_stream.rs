@@ -184,6 +184,7 @@ fn a_replica_outlives_a_restore_or_removal_of_volumes_whose_host_is_down() {
         let mut world = in_sync(Failover::Manual);
         snapshot(&mut world);
         let replica = copies(&world).replica.unwrap();
+        let first = Location::on(&name("a"), replica.of["data"].clone());
         lose(&mut world, "a");
         if is_restored {
             start(&mut world, VolumeAction::restore(1, Some(name("d")))).unwrap();
@@ -203,6 +204,6 @@ fn a_replica_outlives_a_restore_or_removal_of_volumes_whose_host_is_down() {
         finish(&mut world).unwrap();
         let lacking =
             copies(&world).leftovers.into_iter().filter_map(|one| Some((one.location, one.has_writes_after?)));
-        assert_eq!(Vec::from_iter(lacking), [(replaced, kept.since)], "it now lacks what it wrote in between");
+        assert_eq!(Vec::from_iter(lacking), [(first, kept.has_writes_after.unwrap()), (replaced, kept.since)]);
     }
 }

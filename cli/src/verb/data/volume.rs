@@ -243,7 +243,7 @@ fn leftovers(all: &[Leftover]) -> String {
     let row = |Leftover { location, since, why, delete_at, has_writes_after, saved_as, .. }: &Leftover| {
         let deleted = if delete_at.is_some() { "automatically" } else { "by `pontoon volume prune`" };
         let why = match has_writes_after {
-            Some(time) => format!("{why}; only it has the writes after {}", ranges::utc(*time)),
+            Some(time) => format!("{why}; it may have writes that the app lacks, after {}", ranges::utc(*time)),
             None => why.clone(),
         };
         let number = output::or_none(saved_as.as_ref().map(|saved| saved.number));

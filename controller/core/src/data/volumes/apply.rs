@@ -128,8 +128,10 @@ impl State {
         }
         self.make_idle(app)?;
         self.dissolve_members(app, "it was removed");
-        self.keep_replica(app, None);
+        let lacks_after = self.keep_replica(app, None);
+        let known = self.copies_of(app).map_or(0, |copies| copies.leftovers.len());
         self.set_aside(app, |name| name == volume, "it was removed", None);
+        self.note_writes_after(app, known, lacks_after);
         self.begin_new_history(app);
         Ok(Reply::Done)
     }

@@ -44,24 +44,33 @@ impl State {
         }
     }
 
-    /// Call it before volumes are replaced or given up. If their host is down, their replica may be the newest copy that
-    /// anybody will see again, so it stays until it is pruned. The app goes on with its data of `continues_at`, or none.
-    pub(super) fn keep_replica(&mut self, app: &AppName, continues_at: Option<Timestamp>) {
-        let row = self.volumes_of(app).filter(|row| !self.host_is(&row.host, HostState::Up));
-        let created_at = row.and_then(|row| row.volumes.values().map(|volume| volume.created_at).min());
-        let replica = volume_replica::current(self, app).filter(|_| self.feature_level() >= STREAMS).cloned();
-        let Some((created_at, replica)) = created_at.zip(replica.filter(|one| one.synced_at.is_some())) else { return };
-        let after = continues_at.unwrap_or(created_at);
-        let is_newer = replica.streaming.is_in_sync() || replica.synced_at > Some(after);
+    /// Call it before volumes are replaced by data of `continues_at`, or are given up. If their host is down, their
+    /// replica may be the newest copy that anybody will see again, so it stays until it is pruned. Then it returns the
+    /// time after which the app lacks writes.
+    pub(super) fn keep_replica(&mut self, app: &AppName, continues_at: Option<Timestamp>) -> Option<Timestamp> {
+        let row = self.volumes_of(app).filter(|row| !self.host_is(&row.host, HostState::Up))?;
+        let after = continues_at.or(row.volumes.values().map(|volume| volume.created_at).min())?;
+        let replica = volume_replica::current(self, app).filter(|_| self.feature_level() >= STREAMS)?.clone();
+        let synced_at = if replica.is_lossless() { self.header.time } else { replica.synced_at? };
+        let is_newer = replica.streaming.is_in_sync() || synced_at > after;
+        let since = if is_newer { synced_at.max(after) } else { synced_at };
         let (number, task, postgres) = (self.next_snapshot_number(app), self.header.index, self.version_to_record(app));
         self.discard_replica(app, "it was the replica of volumes whose host was down", None);
         self.change_copies(app, |copies| {
             let added = copies.leftovers.iter_mut().rev().zip(replica.of.into_keys().rev());
             for (leftover, volume) in added {
                 leftover.saved_as = Some(SavedAs { number, volume, task, postgres, by_upgrade: false });
-                leftover.has_writes_after = is_newer.then_some(after);
+                (leftover.since, leftover.has_writes_after) = (since, is_newer.then_some(after));
             }
             copies.snapshots_made = number;
+        });
+        Some(after)
+    }
+
+    /// For the leftovers from `known` on.
+    pub(super) fn note_writes_after(&mut self, app: &AppName, known: usize, after: Option<Timestamp>) {
+        self.change_copies(app, |copies| {
+            copies.leftovers[known..].iter_mut().for_each(|one| one.has_writes_after = after)
         });
     }
 

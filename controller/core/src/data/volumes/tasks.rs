@@ -490,9 +490,13 @@ impl State {
         let moves = old.as_ref().is_some_and(|row| row.host != *to);
         // The copies of the others are deleted with the attempt.
         let names = if moves || task.only.is_empty() { names } else { &(names & &task.only) };
-        if matches!(task.action, VolumeAction::Restore { .. }) {
-            self.keep_replica(app, older_volumes::time_of_copy(self, app, &task.action));
-        }
+        let lacks_after = match task.action {
+            VolumeAction::Restore { .. } => {
+                self.keep_replica(app, older_volumes::time_of_copy(self, app, &task.action))
+            }
+            VolumeAction::UseReplica { synced_at, .. } => synced_at,
+            _ => None,
+        };
         let known = self.copies_of(app).map_or(0, |copies| copies.leftovers.len());
         let were_older = self.older_volumes(app).is_some();
         self.set_aside(app, |name| moves || names.contains(name), &why, delete_at);
@@ -509,10 +513,8 @@ impl State {
                     (old.why, old.replaced_by_copy_of) = ("it had gone back in time".to_owned(), time);
                 }
             });
-        } else if let VolumeAction::UseReplica { synced_at, .. } = task.action {
-            self.change_copies(app, |copies| {
-                copies.leftovers[known..].iter_mut().for_each(|old| old.has_writes_after = synced_at)
-            });
+        } else if lacks_after.is_some() {
+            self.note_writes_after(app, known, lacks_after);
         } else if let VolumeAction::Restore { snapshot, from: None, .. } = task.action {
             self.note_writes_brought_back(app, snapshot, known);
         }
