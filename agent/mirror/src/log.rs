@@ -1,10 +1,13 @@
 //! The one order of all changes of an app's volumes, and how far it is safe.
 //!
-//! A position counts the bytes of all streams so far. An answer that leaves at some position is released once that is
-//! on the replica's disk, and on this host's: after a power cut, the replica is caught up from here.
+//! A position counts the bytes of all changes so far. An answer that leaves at some position is released once that is
+//! on the replica's disk, and on this host's: after a power cut, the replica is caught up from here. An app that goes
+//! on alone still waits for this host's.
 
 use std::collections::VecDeque;
+use std::fs::File;
 use std::io;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -14,7 +17,7 @@ use pontoon_proto::mirror::{Change, Edit, MirrorStatus, StreamStatus};
 use crate::messages;
 use crate::syncer::Syncer;
 
-/// For changes that the replica has not reported yet. It fills a line of 1 Gbit/s with a round trip of 100 ms.
+/// For changes that are not on both disks yet. It fills a line of 1 Gbit/s with a round trip of 100 ms.
 const BUFFER_BYTES: u64 = 32 << 20;
 /// Between two checkpoints, so that the buffer empties while more is written.
 const CHECKPOINT_BYTES: u64 = 4 << 20;
@@ -95,7 +98,7 @@ impl Default for Log {
 
 impl State {
     fn released(&self) -> u64 {
-        if self.hold.is_some() { self.safe } else { u64::MAX }
+        if self.hold.is_some() { self.safe } else { self.on_own_disk }
     }
 
     fn stream(&self, id: u64) -> io::Result<&Stream> {
@@ -122,11 +125,13 @@ impl State {
 }
 
 impl Log {
-    /// Slows a writer down to the speed of the line, for as long as answers wait for the replica.
+    /// Slows a writer down to the speed of the disk, and of the line for as long as answers wait for the replica.
     pub fn await_room(&self) {
         let mut state = self.state.lock();
-        let must_wait =
-            |state: &mut State| state.is_held_for_stream() && (state.is_full() || state.is_replica_silent());
+        let must_wait = |state: &mut State| {
+            let is_disk_behind = state.head - state.on_own_disk >= BUFFER_BYTES;
+            is_disk_behind || state.is_held_for_stream() && (state.is_full() || state.is_replica_silent())
+        };
         self.progress.wait_while_for(&mut state, must_wait, ROOM_TIMEOUT);
         if state.is_full() {
             self.end_locked(&mut state, "the app writes faster than the replica takes it");
@@ -144,7 +149,7 @@ impl Log {
         };
         if let Err(error) = streamed {
             // No replica ever reaches that position.
-            state.head += 1;
+            state.head += 1 + bytes.len() as u64;
             self.end_locked(&mut state, error);
         }
         state.changed = state.head;
@@ -181,9 +186,7 @@ impl Log {
         if state.stream.is_some() || (state.hold.is_some() && state.waiting.is_empty()) {
             state.waiting.push_back((state.head, Instant::now()));
         }
-        if state.stream.is_some() {
-            self.syncer.request(state.head);
-        }
+        self.syncer.request(state.head);
     }
 
     /// The position that an answer must wait for if it leaves now; `None` if it need not wait.
@@ -222,7 +225,7 @@ impl Log {
     /// Sends what background work has written, and ends a hold that has lasted too long. Is called regularly.
     pub fn tick(&self) {
         let mut state = self.state.lock();
-        if state.stream.is_some() && state.checkpoint < state.head {
+        if (state.stream.is_some() || state.hold.is_none()) && state.checkpoint < state.head {
             self.checkpoint_locked(&mut state);
         }
         if let Some(hold) = state.hold.filter(|hold| !hold.is_strict && state.lag() > PATIENCE) {
@@ -246,17 +249,21 @@ impl Log {
         self.progress.notify_all();
     }
 
-    /// `prepare` runs after the last change that is not in the stream.
-    pub fn begin(&self, id: u64, prepare: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    /// For a folder whose earlier changes this process has not seen, and which may not be on the disk yet.
+    pub fn add_folder(&self, root: &Arc<File>) -> io::Result<()> {
+        self.syncer.note_all(root)?;
+        self.append(|| Err(io::Error::other("the app has got other volumes")), &[]);
+        Ok(())
+    }
+
+    pub fn begin(&self, id: u64) {
         let mut state = self.state.lock();
-        prepare()?;
         let (start, buffer) = (state.head, VecDeque::new());
         let stream =
             Stream { id, start, on_replica: start, buffer, due: start, connection: 0, reported_at: Instant::now() };
         (state.stream, state.ended) = (Some(stream), None);
         state.waiting.clear();
         self.checkpoint_locked(&mut state);
-        Ok(())
     }
 
     /// Ends the stream, if it has this id or none is given.
@@ -301,11 +308,11 @@ impl Log {
     }
 
     fn advance(&self, state: &mut MutexGuard<'_, State>) {
+        self.progress.notify_all();
         let Some(stream) = state.stream.as_ref().filter(|stream| stream.on_replica > stream.start) else { return };
         state.safe = state.safe.max(stream.on_replica.min(state.on_own_disk));
         let safe = state.safe;
         while state.waiting.pop_front_if(|(position, _)| *position <= safe).is_some() {}
-        self.progress.notify_all();
     }
 
     /// Gives the stream to a new connection, whose replica has applied `from` bytes of it.
@@ -362,5 +369,28 @@ impl Log {
             lag: state.lag(),
         });
         MirrorStatus { hold: state.hold, stream, ended: state.ended.clone(), ..MirrorStatus::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_app_that_goes_on_alone_still_waits_for_its_own_disk() {
+        let log = Log::default();
+        log.set_hold(None);
+        log.note_on_own_disk(1);
+        assert_eq!(log.pending(), None);
+
+        log.append(|| Ok(None), b"an upload");
+        let position = log.pending().expect("it is only in memory");
+        assert!(!log.await_release(position, Duration::ZERO));
+        let note = |synced| {
+            log.note_on_own_disk(synced);
+            log.syncer.stop();
+        };
+        log.syncer.run(note).unwrap();
+        assert!(log.await_release(position, Duration::ZERO) && log.pending().is_none());
     }
 }

@@ -99,7 +99,11 @@ impl Mirror {
             MirrorRequest::Exit => self.mount(&Folders::new())?,
             MirrorRequest::Gate { pid } => self.gate(*pid)?,
             MirrorRequest::Hold(hold) => self.log.set_hold(*hold),
-            MirrorRequest::Begin { stream } => self.begin(*stream)?,
+            MirrorRequest::Begin { stream } => {
+                // Not between two mounts.
+                let _mounts = self.mounts.lock();
+                self.log.begin(*stream);
+            }
             MirrorRequest::End { stream, why } => self.log.end(Some(*stream), why),
             MirrorRequest::Connect { stream, from } => return self.log.connect(*stream, *from).map(Some),
             MirrorRequest::Confirm { stream } => self.log.confirm(*stream, REPLICA_TIMEOUT)?,
@@ -131,12 +135,6 @@ impl Mirror {
             }
         }
         Ok(())
-    }
-
-    fn begin(&self, stream: u64) -> io::Result<()> {
-        let mounts = self.mounts.lock();
-        // Without a stream, changed files were not noted.
-        self.log.begin(stream, || mounts.values().try_for_each(|(_, mount)| self.log.syncer.note_all(&mount.root)))
     }
 
     fn gate(&self, pid: u32) -> io::Result<()> {

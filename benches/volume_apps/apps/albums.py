@@ -51,7 +51,7 @@ class Compose(Album):
             "postgres -D /data/cluster -h * -k /tmp",
             fill="initdb --no-sync /data/cluster && echo 'host all all samenet trust' >>/data/cluster/pg_hba.conf",
         ),
-        Container("redis", "redis-server --dir /data --appendonly yes --protected-mode no"),
+        Container("redis", "sh /bench/redis.sh"),
         web("album_compose"),
     )
 

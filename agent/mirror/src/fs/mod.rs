@@ -30,20 +30,19 @@ const THREADS: usize = 4;
 /// Is unmounted when it is dropped. Whoever still uses it can go on.
 pub struct Mount {
     path: PathBuf,
-    /// The folder below it.
-    pub root: Arc<File>,
     pub volume: Volume,
 }
 
 impl Mount {
     pub fn new(name: &str, path: &Path, log: Arc<Log>) -> io::Result<Self> {
         let root = Arc::new(File::open(path)?);
+        log.add_folder(&root)?;
         let device = File::options().read(true).write(true).open("/dev/fuse");
         let device = device.map_err(|error| io::Error::new(error.kind(), format!("cannot open /dev/fuse: {error}")))?;
         let options =
             format!("fd={},rootmode=40000,user_id=0,group_id=0,allow_other,default_permissions", device.as_raw_fd());
         mount::mount("pontoon", path, FILE_SYSTEM, restrictions(&root)?, &*CString::new(options)?)?;
-        let mounted = Self { path: path.to_owned(), root: Arc::clone(&root), volume: Volume::new(name, root, log) };
+        let mounted = Self { path: path.to_owned(), volume: Volume::new(name, root, log) };
         let mut config = Config::default();
         (config.acl, config.n_threads) = (SessionACL::All, Some(THREADS));
         let session = Session::from_fd(mounted.volume.clone(), device.into(), SessionACL::All, config)?;

@@ -227,18 +227,25 @@ impl Volume {
     }
 
     fn record(&self, nodes: &mut Nodes, node: u64, edit: Edit, bytes: &[u8]) {
+        let Some(found) = self.note_for_sync(nodes, node, &edit).transpose() else { return };
         let change = || {
-            let file = nodes.file(node)?;
-            let found = file.metadata()?;
-            if !is_streamed(found.file_type()) || found.nlink() == 0 {
-                return Ok(None);
-            }
+            let found = found?;
             let unknown = || io::Error::other("the app has changed a file through a hard link that it had removed");
             let path = Raw::from(&self.name.join(nodes.path(node).ok_or_else(unknown)?));
-            self.log.syncer.note(&nodes.root, &file, &found, &edit);
             Ok(Some(Change::Edit { path, edit, modified: (found.mtime(), found.mtime_nsec() as u32) }))
         };
         self.log.append(change, bytes);
+    }
+
+    /// `None` for a node that would not outlast a power cut.
+    fn note_for_sync(&self, nodes: &mut Nodes, node: u64, edit: &Edit) -> io::Result<Option<Metadata>> {
+        let file = nodes.file(node)?;
+        let found = file.metadata()?;
+        if !is_streamed(found.file_type()) || found.nlink() == 0 {
+            return Ok(None);
+        }
+        self.log.syncer.note(&nodes.root, &file, &found, edit);
+        Ok(Some(found))
     }
 
     fn path_of(&self, nodes: &Nodes, (parent, name): Entry<'_>) -> io::Result<Raw> {

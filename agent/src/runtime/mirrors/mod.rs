@@ -164,6 +164,10 @@ impl Mirrors {
                 sleep(SETTLE_RETRY).await;
                 self.orders_of(app).ok_or_else(|| io::Error::other("the volumes have left this host"))?;
             }
+            if self.was_started(app) {
+                // That waits only for this host's disk. A mirror that fails leaves the app as it is without one.
+                let _ = self.client(app)?.ask(&MirrorRequest::Settle).await;
+            }
             Ok(())
         };
         timeout(SETTLE_TIMEOUT, settling).await?
