@@ -275,7 +275,7 @@ impl Effect {
                 Ok(())
             })?,
             Self::Servos(count) => {
-                let list = format!("docker ps --quiet --filter name={WEB}.web");
+                let list = format!("docker ps --quiet --filter label=pontoon.app={WEB} --filter name={WEB}.web");
                 let lists =
                     machines.sites().iter().map(|site| machines.on(*site, &list)).collect::<Result<String>>()?;
                 ensure!(lists.lines().count() == *count, "{} containers run", lists.lines().count());
