@@ -80,7 +80,7 @@ impl RealApps {
     /// Returns the sites of each app's volumes and of its replica.
     pub fn until_in_sync(&self, lab: &Lab) -> Result<BTreeMap<String, [Site; 2]>> {
         let sites_of = |name: String| {
-            let data: AppData = lab.ask(call::show_data(&parsed(&format!("{name}-web"))).linearizable())?;
+            let data: AppData = lab.ask(call::show_data(&parsed(format!("{name}-web"))).linearizable())?;
             let in_sync = data.replica.as_ref().filter(|replica| replica.stream == StreamState::InSync);
             let replica = in_sync.and_then(|replica| replica.host.as_ref()).filter(|_| data.task.is_none());
             let replica = replica.with_context(|| format!("{name} has {:?} and {:?}", data.replica, data.task))?;

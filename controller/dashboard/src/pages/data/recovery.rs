@@ -64,9 +64,12 @@ pub(super) fn draw(data: &AppData, own: Option<&Service>, standby: Option<&Servi
     let absent = absent.map(|host| {
         format!("Its replica is on {host}, which is down too. Bring that host back if you can, and fail over to it.")
     });
-    card("Recover")
-        .about("If the host returns with its disk, nothing is lost. If it will not:")
-        .show(html! { (notices(Tone::Warning, absent)) p { (about) } div.actions { (button) } (notices(Tone::Warning, forbidden)) })
+    card("Recover").about("If the host returns with its disk, nothing is lost. If it will not:").show(html! {
+        (notices(Tone::Warning, absent))
+        p { (about) }
+        div.actions { (button) }
+        (notices(Tone::Warning, forbidden))
+    })
 }
 
 async fn restore(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
