@@ -81,13 +81,18 @@ class Visitors:
         return self.kind(Site(80, self.folder, seconds, balancer, self.name))
 
     def write(self, balancer: str, ending: Event) -> None:
-        app = self.client(balancer, 3 * self.kind.short_seconds)
+        usual_seconds = 3 * self.kind.short_seconds
+        app = self.client(balancer, usual_seconds)
         while not ending.wait(PAUSE * self.kind.short_seconds):
             id, sent = f"w{secrets.token_hex(8)}", time.monotonic()
             try:
                 app.write(id)
             except Failure:
+                # An app goes on with a request that its client has given up, and those would pile up on a busy machine.
+                if time.monotonic() - sent >= app.site.seconds:
+                    app.site.seconds = min(2 * app.site.seconds, CHECK_SECONDS)
                 continue
+            app.site.seconds = usual_seconds
             self.answers.append(Answer(id, balancer, sent, time.monotonic()))
 
     def report(self, balancer: str) -> Report:
