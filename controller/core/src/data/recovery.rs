@@ -81,7 +81,10 @@ pub(crate) fn advice_without_members(state: &State, app: &AppName) -> String {
     match (row.and_then(|row| absent_replica(state, row)), command) {
         (None, Some(command)) => format!("`{command}` continues on its newest copy"),
         (None, None) => "there is no copy to restore".to_owned(),
-        (Some(host), Some(command)) => format!("{}; otherwise `{command}` continues on an older one", wait(host)),
+        // Without a number, a restore is refused while a replica is newer.
+        (Some(host), Some(_)) => {
+            format!("{}; otherwise restore an older one by its number in `pontoon volume show --app {app}`", wait(host))
+        }
         (Some(host), None) => format!("{}; there is no other copy", wait(host)),
     }
 }

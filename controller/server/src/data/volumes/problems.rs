@@ -187,25 +187,21 @@ fn replica_unusable(state: &State, VolumesRow { app, host, .. }: &VolumesRow, no
 
 /// Until somebody has pruned the files that have them.
 fn writes_lost(leftovers: &[Leftover], app: &AppName) -> Option<Problem> {
-    let kept = leftovers.iter().filter(|leftover| leftover.delete_at.is_none());
-    let (mut times, mut folders) = (Vec::new(), Vec::new());
-    for leftover in kept {
-        let Some(after) = leftover.has_writes_after else { continue };
-        let [from, to] = [after, leftover.since].map(|time| clock::rfc3339(time.0 / 1000));
-        times.push(format!("between {from} and {to}"));
-        folders.push(format!("{} has those files in volumes/{}", leftover.location.place, leftover.location.path));
-    }
-    // Each volume of a failover has the same times.
-    times.dedup();
-    if times.is_empty() {
+    let lacking =
+        Vec::from_iter(leftovers.iter().filter(|one| one.delete_at.is_none() && one.has_writes_after.is_some()));
+    let describe = |one: &&Leftover| {
+        let times = [one.has_writes_after.unwrap_or(one.since), one.since];
+        let [from, to] = times.map(|time| clock::rfc3339(time.0 / 1000));
+        format!("between {from} and {to}, which {} has in volumes/{}", one.location.place, one.location.path)
+    };
+    if lacking.is_empty() {
         return None;
     }
-    let message = format!("it may lack what it wrote {}", times.join(", and "));
-    let step = format!(
-        "{}; copy what you need on that host, and then run `pontoon volume prune --app {app}`. To continue on \
-         them instead, restore their number from `pontoon volume show --app {app}`",
-        folders.join(", ")
-    );
+    let message = format!("it may lack what it wrote {}", Vec::from_iter(lacking.iter().map(describe)).join(", and "));
+    let mut step = format!("copy what you need from there, and then run `pontoon volume prune --app {app}`");
+    if lacking.iter().all(|one| one.saved_as.is_some()) {
+        step += &format!(". To go on with such files, restore their number from `pontoon volume show --app {app}`");
+    }
     Some(Problem::of_app(Warning, Kind::WritesLost, app, message).next_step(step))
 }
 
@@ -291,5 +287,6 @@ mod tests {
         };
         let problem = format!("{:?}", writes_lost(&[leftover(1), leftover(2)], &"shop".parse().unwrap()).unwrap());
         assert!(problem.contains("volumes/shop/data.1") && problem.contains("volumes/shop/data.2"), "{problem}");
+        assert!(!problem.contains("restore"), "they have no number: {problem}");
     }
 }
