@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -12,6 +12,7 @@ use pontoon_mirror::{Difference, messages};
 use pontoon_proto::mirror::{Change, MirrorRequest};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use crate::Folders;
 use crate::files::{Detail, tree};
@@ -39,6 +40,31 @@ fn any_operations_have_the_results_of_the_disk_below_and_reach_the_replica() {
         source.ask(CONFIRM).unwrap();
         assert_eq!(tree(&copy, Detail::WithTimes), tree(&mounted, Detail::WithTimes), "seed {seed}");
     }
+}
+
+/// MariaDB found such bytes in its log, and went on after them. A power cut then ended the log before them.
+#[test]
+fn what_a_full_disk_has_refused_cannot_be_read() {
+    const PAGE: u64 = 4096;
+    let Some(folders) = Folders::new() else { return };
+    let disk = folders.get("mounted");
+    mount("small", &disk, "tmpfs", MountFlags::empty(), c"size=64k").unwrap();
+    let source = Source::start(&folders.get("mounted")).unwrap();
+    let log = File::create_new(disk.join("a/log")).unwrap();
+    log.set_len(8 * PAGE).and_then(|()| log.write_all_at(b"first", 0)).unwrap();
+    fs::write(disk.join("a/ballast"), [1; 1 << 20]).unwrap_err();
+
+    let mut found = Vec::new();
+    // Cut short; refused in a page that is cached; in a whole page; in a part of a page that is not cached.
+    for (offset, length) in [(PAGE - 512, 1536), (PAGE + 10, 100), (4 * PAGE, PAGE), (6 * PAGE + 10, 2 * PAGE)] {
+        let written = log.write_at(&vec![7; length as usize], offset).unwrap_or(0);
+        let mut after = [1];
+        log.read_exact_at(&mut after, offset + written as u64).unwrap();
+        found.push((written < length as usize, after));
+    }
+    drop((log, source));
+    unmount(&disk, UnmountFlags::DETACH).unwrap();
+    assert_eq!(found, [(true, [0]); 4]);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! The process that serves it must never use it: killed during such a request, it would wait for itself for ever.
 
+mod cache;
 mod nodes;
 mod requests;
 mod table;
@@ -20,6 +21,7 @@ use rustix::io::Errno;
 use rustix::mount::{self, MountFlags, UnmountFlags};
 
 use crate::log::Log;
+use cache::Cache;
 use volume::Volume;
 
 /// Its type in the table of mounts.
@@ -42,10 +44,14 @@ impl Mount {
         let options =
             format!("fd={},rootmode=40000,user_id=0,group_id=0,allow_other,default_permissions", device.as_raw_fd());
         mount::mount("pontoon", path, FILE_SYSTEM, restrictions(&root)?, &*CString::new(options)?)?;
-        let mounted = Self { path: path.to_owned(), volume: Volume::new(name, root, log) };
+        let (cache, orders) = Cache::new();
+        let mounted = Self { path: path.to_owned(), volume: Volume::new(name, root, log, cache) };
         let mut config = Config::default();
         (config.acl, config.n_threads) = (SessionACL::All, Some(THREADS));
         let session = Session::from_fd(mounted.volume.clone(), device.into(), SessionACL::All, config)?;
+        let kernel = session.notifier();
+        std::thread::Builder::new()
+            .spawn(move || cache::drop_pages(&kernel, orders).unwrap_or_else(|error| crate::process::fail(&error)))?;
         std::thread::Builder::new()
             .spawn(move || session.run().unwrap_or_else(|error| crate::process::fail(&error)))?;
         Ok(mounted)

@@ -362,7 +362,10 @@ impl Filesystem for Volume {
     ) {
         let cleared =
             if flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID) { self.clear_set_id(node) } else { Ok(()) };
-        match cleared.and_then(|()| Volume::write(self, node.0, request.uid(), offset, bytes)) {
+        let written = cleared.and_then(|()| Volume::write(self, node.0, request.uid(), offset, bytes));
+        let refused_from = offset + written.as_ref().map_or(0, |count| u64::from(*count));
+        self.cache.forget(node, refused_from..offset + bytes.len() as u64);
+        match written {
             Ok(count) => reply.written(count),
             Err(error) => reply.error(error.into()),
         }

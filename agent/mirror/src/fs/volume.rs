@@ -13,6 +13,7 @@ use pontoon_proto::volumes::Raw;
 use rustix::fs::{self, AtFlags, Mode, OFlags, RenameFlags};
 use rustix::io::Errno;
 
+use super::cache::Cache;
 use super::nodes::Nodes;
 use crate::compare::{self, BLOCK_BYTES};
 use crate::disk::{self, is_streamed};
@@ -29,6 +30,7 @@ pub type Entry<'a> = (u64, &'a OsStr);
 pub struct Volume {
     name: PathBuf,
     log: Arc<Log>,
+    pub cache: Cache,
     pub nodes: Arc<Mutex<Nodes>>,
 }
 
@@ -44,8 +46,8 @@ fn describe(folder: &File, name: &OsStr) -> io::Result<Metadata> {
 }
 
 impl Volume {
-    pub fn new(name: &str, root: Arc<File>, log: Arc<Log>) -> Self {
-        Self { name: name.into(), log, nodes: Arc::new(Mutex::new(Nodes::new(root))) }
+    pub fn new(name: &str, root: Arc<File>, log: Arc<Log>, cache: Cache) -> Self {
+        Self { name: name.into(), log, cache, nodes: Arc::new(Mutex::new(Nodes::new(root))) }
     }
 
     pub fn file(&self, node: u64) -> io::Result<Arc<File>> {
