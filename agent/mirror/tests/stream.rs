@@ -55,8 +55,16 @@ fn what_a_full_disk_has_refused_cannot_be_read() {
     fs::write(disk.join("a/ballast"), [1; 1 << 20]).unwrap_err();
 
     let mut found = Vec::new();
-    // Cut short; refused in a page that is cached; in a whole page; in a part of a page that is not cached.
-    for (offset, length) in [(PAGE - 512, 1536), (PAGE + 10, 100), (4 * PAGE, PAGE), (6 * PAGE + 10, 2 * PAGE)] {
+    let part_of_a_page = (6 * PAGE + 10, 2 * PAGE);
+    let whole_page = (4 * PAGE, PAGE);
+    let cut_short = (PAGE - 512, 1536);
+    let refused = (PAGE + 10, 100);
+    for ((offset, length), is_cached) in
+        [(part_of_a_page, false), (whole_page, false), (cut_short, true), (refused, true)]
+    {
+        if is_cached {
+            log.read_exact_at(&mut vec![0; length as usize], offset).unwrap();
+        }
         let written = log.write_at(&vec![7; length as usize], offset).unwrap_or(0);
         let mut after = [1];
         log.read_exact_at(&mut after, offset + written as u64).unwrap();

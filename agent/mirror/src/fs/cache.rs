@@ -11,12 +11,14 @@ use rustix::io::Errno;
 
 /// A page that the write has locked is only dropped after its answer. Nobody can read that one, and it comes last.
 const PATIENCE: Duration = Duration::from_millis(100);
+/// For the orders of other writes. One of those may in turn wait for the page that this write has locked.
+const QUEUE_PATIENCE: Duration = Duration::from_secs(2);
 
 pub struct Order {
     node: INodeNo,
     bytes: Range<u64>,
-    /// Is dropped once that is done.
-    _done: mpsc::Sender<()>,
+    /// Gets a message when the work begins, and is dropped when it ends.
+    progress: mpsc::Sender<()>,
 }
 
 #[derive(Clone)]
@@ -34,9 +36,11 @@ impl Cache {
         if bytes.is_empty() {
             return;
         }
-        let (_done, ended) = mpsc::channel();
-        if self.0.send(Order { node, bytes, _done }).is_ok() {
-            let _ = ended.recv_timeout(PATIENCE);
+        let (progress, news) = mpsc::channel();
+        let has_begun =
+            self.0.send(Order { node, bytes, progress }).is_ok() && news.recv_timeout(QUEUE_PATIENCE).is_ok();
+        if has_begun {
+            let _ = news.recv_timeout(PATIENCE);
         }
     }
 }
@@ -45,6 +49,7 @@ impl Cache {
 pub fn drop_pages(kernel: &Notifier, orders: mpsc::Receiver<Order>) -> io::Result<()> {
     for order in orders {
         let Range { start, end } = order.bytes;
+        let _ = order.progress.send(());
         match kernel.inval_inode(order.node, start as i64, (end - start) as i64) {
             // The kernel has forgotten the file, or the mount has ended.
             Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::NOENT | Errno::NODEV)) => {}
