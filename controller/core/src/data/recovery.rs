@@ -76,16 +76,19 @@ pub fn advice(state: &State, app: &AppName) -> String {
 /// The same for an app that has no members, or has lost all of them.
 pub(crate) fn advice_without_members(state: &State, app: &AppName) -> String {
     let row = state.volumes_of(app);
-    let command = row.and_then(|row| newest_copy(state, row)).map(|copy| copy.command(state, app));
-    let wait = |host| format!("bring back {host}, whose replica is its newest copy, and fail over to that");
-    match (row.and_then(|row| absent_replica(state, row)), command) {
-        (None, Some(command)) => format!("`{command}` continues on its newest copy"),
-        (None, None) => "there is no copy to restore".to_owned(),
-        // Without a number, a restore is refused while a replica is newer.
-        (Some(host), Some(_)) => {
-            format!("{}; otherwise restore an older one by its number in `pontoon volume show --app {app}`", wait(host))
+    let Some(host) = row.and_then(|row| absent_replica(state, row)) else {
+        return match row.and_then(|row| newest_copy(state, row)) {
+            Some(copy) => format!("`{}` continues on its newest copy", copy.command(state, app)),
+            None => "there is no copy to restore".to_owned(),
+        };
+    };
+    let wait = format!("bring back {host}, whose replica is its newest copy, and fail over to that");
+    // Without a number, a restore is refused while a replica is newer.
+    match row.and_then(|row| newest_snapshot(state, row)) {
+        Some(VolumeSnapshot { number, .. }) => {
+            format!("{wait}; otherwise `pontoon volume restore {number} --app {app}` continues on an older one")
         }
-        (Some(host), None) => format!("{}; there is no other copy", wait(host)),
+        None => format!("{wait}; there is no other copy"),
     }
 }
 
@@ -123,17 +126,23 @@ fn usable_replica(state: &State, row: &VolumesRow) -> Option<DataCopy> {
     (!has_failed).then_some(DataCopy::Replica(synced_at))
 }
 
-fn restorable(state: &State, row: &VolumesRow) -> Option<DataCopy> {
-    let is_there = |place: &Place| match place {
+fn is_there(state: &State, row: &VolumesRow, place: &Place) -> bool {
+    match place {
         Place::Host(host) => is_left(state, host),
         Place::Storage(_) => volumes::is_apart(state, row, place),
-    };
-    let is_usable = |snapshot: &&VolumeSnapshot| is_there(&snapshot.location.place) && snapshot.is_intact();
-    let copies = state.copies_of(&row.app)?;
-    let snapshot = copies.snapshots.iter().rfind(is_usable)?;
+    }
+}
+
+fn newest_snapshot<'a>(state: &'a State, row: &VolumesRow) -> Option<&'a VolumeSnapshot> {
+    let is_usable = |snapshot: &&VolumeSnapshot| is_there(state, row, &snapshot.location.place) && snapshot.is_intact();
+    state.copies_of(&row.app)?.snapshots.iter().rfind(is_usable)
+}
+
+fn restorable(state: &State, row: &VolumesRow) -> Option<DataCopy> {
+    let (copies, snapshot) = (state.copies_of(&row.app)?, newest_snapshot(state, row)?);
     let has_all_wal = super::restorable::unreadable_wal(state, copies, snapshot).is_none();
     match copies.restorable().find(|range| range.snapshot == snapshot.number) {
-        Some(range) if has_all_wal && is_there(&wal_archive::chunk_place(state, row)) => {
+        Some(range) if has_all_wal && is_there(state, row, &wal_archive::chunk_place(state, row)) => {
             Some(DataCopy::Archive(range.until))
         }
         _ => Some(DataCopy::Snapshot(snapshot.at)),

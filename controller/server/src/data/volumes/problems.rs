@@ -9,7 +9,7 @@ use pontoon_core::State;
 use pontoon_core::data::{recovery, restorable, volume_replica, volumes};
 use pontoon_kit::clock;
 use pontoon_model::{
-    App, AppName, Failover, HostState, Leftover, Loss, Place, Replica, Takeover, Timestamp, VolumeAction,
+    App, AppName, Failover, HostState, Leftover, Loss, Place, Replica, SavedAs, Takeover, Timestamp, VolumeAction,
     VolumeSnapshot, VolumesRow,
 };
 
@@ -187,20 +187,26 @@ fn replica_unusable(state: &State, VolumesRow { app, host, .. }: &VolumesRow, no
 
 /// Until somebody has pruned the files that have them.
 fn writes_lost(leftovers: &[Leftover], app: &AppName) -> Option<Problem> {
-    let lacking =
-        Vec::from_iter(leftovers.iter().filter(|one| one.delete_at.is_none() && one.has_writes_after.is_some()));
-    let describe = |one: &&Leftover| {
-        let times = [one.has_writes_after.unwrap_or(one.since), one.since];
-        let [from, to] = times.map(|time| clock::rfc3339(time.0 / 1000));
-        format!("between {from} and {to}, which {} has in volumes/{}", one.location.place, one.location.path)
+    let kept = leftovers.iter().filter(|one| one.delete_at.is_none());
+    let lacking = Vec::from_iter(kept.filter_map(|one| Some((one.has_writes_after?, one))));
+    let (_, newest) = lacking.last()?;
+    let describe = |failover: &[(Timestamp, &Leftover)]| {
+        let (from, first) = failover[0];
+        let [from, to] = [from, first.since].map(|time| clock::rfc3339(time.0 / 1000));
+        let folders = Vec::from_iter(failover.iter().map(|(_, one)| format!("volumes/{}", one.location.path)));
+        format!("between {from} and {to}, which {} has in {}", first.location.place, folders.join(" and "))
     };
-    if lacking.is_empty() {
-        return None;
-    }
-    let message = format!("it may lack what it wrote {}", Vec::from_iter(lacking.iter().map(describe)).join(", and "));
-    let mut step = format!("copy what you need from there, and then run `pontoon volume prune --app {app}`");
-    if lacking.iter().all(|one| one.saved_as.is_some()) {
-        step += &format!(". To go on with such files, restore their number from `pontoon volume show --app {app}`");
+    let failovers = lacking.chunk_by(|(from, one), (other_from, other)| {
+        (from, one.since, &one.location.place) == (other_from, other.since, &other.location.place)
+    });
+    let message = format!("it may lack what it wrote {}", Vec::from_iter(failovers.map(describe)).join(", and "));
+    let mut step = format!(
+        "those folders are in the agent's data folder: fetch what you need with `scp`, and then run \
+         `pontoon volume prune --app {app}`"
+    );
+    if let Some(SavedAs { number, .. }) = &newest.saved_as {
+        step +=
+            &format!(". To go on with the newest of them instead, run `pontoon volume restore {number} --app {app}`");
     }
     Some(Problem::of_app(Warning, Kind::WritesLost, app, message).next_step(step))
 }
