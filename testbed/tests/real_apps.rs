@@ -1,8 +1,6 @@
 //! Real apps under load lose no answered write with either of their sites (`make real-apps`).
 
 use std::collections::BTreeMap;
-use std::thread::sleep;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use pontoon_testbed::lab::{Lab, Options, RealApps, Role, Site};
@@ -13,8 +11,6 @@ const FAULTS: usize = 10;
 /// Empties the chain of each servo's gate.
 const REMOVE_GATES: &str = "for pid in $(docker inspect --format '{{.State.Pid}}' $(docker ps --quiet)); do
     nsenter --net --target $pid iptables -t mangle -F PONTOON-GATE; done";
-/// Shorter than anything that the cluster would wait for.
-const IN_FLIGHT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
@@ -64,7 +60,6 @@ fn hit_each_app(lab: &Lab, apps: &RealApps, fault: Fault) -> Result<()> {
             Fault::PowerLoss => lab.machines.power_off(&[site]),
             Fault::Cut => lab.cut_off(site),
         }?;
-        sleep(IN_FLIGHT);
         let writes = apps.writes(lab, site.others()[0])?;
         eprintln!("{fault:?} of {site}, with {places:?}: {writes}");
         writes.check()?;
@@ -84,7 +79,6 @@ fn lose_writes_without_the_gate(lab: &Lab, apps: &RealApps) -> Result<()> {
     let [site, other] = apps.until_in_sync(lab)?["sqlite"];
     lab.machines.on(site, REMOVE_GATES)?;
     lab.cut_off(site)?;
-    sleep(IN_FLIGHT);
     let writes = apps.writes(lab, other)?;
     eprintln!("a cut of {site} without its gates: {writes}");
     ensure!(writes.check().is_err(), "the check finds no loss");
