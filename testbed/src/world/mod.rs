@@ -158,7 +158,9 @@ impl World {
         let machines = &self.lab.machines;
         // The first update makes sure that the snapshot has the folders of the replica.
         check::until_replica_updated(self)?;
+        let frozen = Instant::now();
         machines.disk(site)?.take_snapshot()?;
+        self.observer.excuse_status_since(frozen);
         check::until_replica_updated(self)?;
         machines.power_off(&[site])?;
         machines.disk(site)?.restore_snapshot()

@@ -171,6 +171,11 @@ impl Observer {
         Ok(())
     }
 
+    /// For the time in which the lab has held a disk still to copy it. A provider's snapshot takes an instant.
+    pub(crate) fn excuse_status_since(&self, since: Instant) {
+        self.0.lock().unwrap().all_well.retain(|at| *at < since);
+    }
+
     pub(crate) fn set_clocks_wrong(&self, are_wrong: bool) {
         self.0.lock().unwrap().are_clocks_wrong = are_wrong;
     }
