@@ -95,10 +95,10 @@ test-apps: ## deploy and use apps of real frameworks; APPS=… runs only those. 
 	$(program)
 	python3 -Bum testbed.apps $(APPS)
 
-torture: setup test-binaries ## faults from seeds on the whole product: SEEDS=1-10 FAULTS=30, SITES=3 or 5, RELEASED=BINARY, REAL_APPS=1. Needs root
+torture: setup test-binaries ## faults from seeds on the whole product: SEEDS=1-10 FAULTS=30, MINUTES=N, SITES=3 or 5, RELEASED=BINARY, REAL_APPS=1. Needs root
 	PONTOON_REQUIRE_DOCKER=1 PONTOON_REQUIRE_DISKS=1 PONTOON_TORTURE_SEEDS=$(or $(SEEDS),1-10) PONTOON_TORTURE_FAULTS=$(or $(FAULTS),30) \
 		PONTOON_TORTURE_SITES=$(SITES) PONTOON_TORTURE_RELEASED=$(abspath $(RELEASED)) \
-		PONTOON_TORTURE_REAL_APPS=$(REAL_APPS) \
+		PONTOON_TORTURE_REAL_APPS=$(REAL_APPS) PONTOON_TORTURE_MINUTES=$(MINUTES) \
 		$(CARGO) nextest run --locked --workspace --profile torture --ignore-default-filter --no-capture -E 'test(=torture::seeds)'
 
 real-apps: setup test-binaries ## five real apps on replicated volumes, in ten power losses and ten cuts each. Needs root

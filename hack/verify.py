@@ -30,7 +30,8 @@ SKIPPED = re.compile(r"\bSKIPPED\b(?! cargo deny check advisories:).*")
 # Variables that could choose another binary, run fewer tests, or let a failing one pass.
 OPTIONS = re.compile(
     "PONTOON_.*|NEXTEST_.*|UPDATE_EXPECT|MAKEFLAGS"
-    "|APPS|CARGO|CASES|FAULTS|FROM|FUZZ_SECONDS|ONLY|OPTIMIZED|PACKAGE|PLATFORMS|REAL_APPS|RELEASED|SEEDS?|SITES|SLICE"
+    "|APPS|CARGO|CASES|FAULTS|FROM|FUZZ_SECONDS|MINUTES|ONLY|OPTIMIZED|PACKAGE|PLATFORMS|REAL_APPS|RELEASED"
+    "|SEEDS?|SITES|SLICE"
 )
 RECORDS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "pontoon-verify")
 

@@ -39,6 +39,7 @@ fn each_check_finds_its_planted_fault() -> Result<()> {
 fn seeds() -> Result<()> {
     let seeds = range(&variable("PONTOON_TORTURE_SEEDS")?.unwrap_or_else(|| "1".to_owned()))?;
     let faults = variable("PONTOON_TORTURE_FAULTS")?.unwrap_or(8);
+    let time_limit = variable("PONTOON_TORTURE_MINUTES")?.map(std::time::Duration::from_mins);
     let sites: Option<usize> = variable("PONTOON_TORTURE_SITES")?;
     ensure!(matches!(sites, None | Some(3 | 5)), "there can be 3 or 5 sites");
     let released: Option<PathBuf> = variable("PONTOON_TORTURE_RELEASED")?;
@@ -52,7 +53,9 @@ fn seeds() -> Result<()> {
         let pace = if real_apps { Pace::Relaxed } else { Pace::Busy };
         let settings = Settings { sites, seed, replicas, pace, released: released.clone(), ..settings };
         let settings = Settings { more_databases: released.is_none() && !real_apps, real_apps, ..settings };
-        let Err(error) = torture::run(&settings, &Schedule::of(seed, faults)) else { continue };
+        let mut schedule = Schedule::of(seed, faults);
+        schedule.time_limit = time_limit;
+        let Err(error) = torture::run(&settings, &schedule) else { continue };
         let released = released.as_ref().map(|binary| format!(" RELEASED={}", binary.display())).unwrap_or_default();
         let real_apps = if real_apps { " REAL_APPS=1" } else { "" };
         let replay = format!("make torture SEEDS={seed} FAULTS={faults} SITES={sites}{released}{real_apps}");

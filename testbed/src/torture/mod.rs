@@ -34,7 +34,7 @@ pub fn run(settings: &Settings, schedule: &Schedule) -> anyhow::Result<Summary> 
     let ran = World::run(settings, |world| {
         world.timeline.note(format_args!("seed {}: {} faults", schedule.seed, schedule.faults()));
         let mut summary = Summary::default();
-        let mut calm_since = 0;
+        let (mut calm_since, begun) = (0, Instant::now());
         // A released agent keeps no serials.
         let mut older_disk = if settings.released.is_none() { schedule.older_disk.as_ref() } else { None };
         for rounds in schedule.rounds.chunks(Schedule::ROUNDS_PER_CHECK) {
@@ -52,6 +52,9 @@ pub fn run(settings: &Settings, schedule: &Schedule) -> anyhow::Result<Summary> 
             }
             calm_since = unix_millis();
             check::after_faults(world)?;
+            if schedule.time_limit.is_some_and(|limit| begun.elapsed() >= limit) {
+                break;
+            }
         }
         check::at_the_end(world, calm_since)?;
         world.timeline.note(format_args!(

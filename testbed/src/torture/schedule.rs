@@ -23,6 +23,8 @@ pub struct Schedule {
     pub(super) older_disk: Option<Round>,
     /// The most that the operator does between two checks.
     pub(super) commands_per_check: usize,
+    /// The first check after this time is the last.
+    pub time_limit: Option<Duration>,
 }
 
 /// One fault, or two at once.
@@ -52,7 +54,7 @@ impl Schedule {
 
     pub fn of(seed: u64, faults: usize) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
-        let mut schedule = Self { seed, rounds: Vec::new(), older_disk: None, commands_per_check: 5 };
+        let mut schedule = Self { seed, rounds: Vec::new(), older_disk: None, commands_per_check: 5, time_limit: None };
         while let left @ 1.. = faults - schedule.faults() {
             let count = if random.random_bool(0.6) { left.min(2) } else { 1 };
             let mut faults = vec![(kind(&mut random), victim(&mut random))];
@@ -90,6 +92,7 @@ impl Schedule {
             seed: 0,
             rounds: vec![round(Victim::Volume), round(Victim::Primary)],
             older_disk: None,
+            time_limit: None,
             commands_per_check: 1,
         }
     }
