@@ -35,7 +35,8 @@ pub struct Config {
     /// The range of ports for servos.
     #[serde(default)]
     pub ports: PortRange,
-    /// The port for other hosts of the site, which fetch bundles and images from this one; 0 for any free one.
+    /// The port for other hosts of the site, which fetch bundles and images from this one. 0: that of the last
+    /// run, else 7730, else any free one.
     #[serde(default)]
     pub neighbour_port: u16,
     /// Networks that may connect to servos, in addition to the cluster's balancers.

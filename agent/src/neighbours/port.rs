@@ -11,12 +11,18 @@ use tokio::time::{Instant, sleep};
 
 use crate::config::Config;
 
+/// So that a firewall's rules can be written before a machine is added.
+const USUAL_PORT: u16 = 7730;
 const HANDOVER: Duration = Duration::from_secs(2);
 
 /// Without the port, other hosts go through the controllers.
 pub(crate) async fn listen(config: &Config) -> Option<TcpListener> {
     let listening = match config.neighbour_port {
-        0 => bind_as_before(config.listen_ip, &config.data_dir.join("neighbour-port")).await,
+        0 => {
+            // Agents on a loopback address share their machine, and no firewall is between them.
+            let first_choice = if config.listen_ip.is_loopback() { 0 } else { USUAL_PORT };
+            bind_as_before(config.listen_ip, first_choice, &config.data_dir.join("neighbour-port")).await
+        }
         port => bind(config.listen_ip, port).await,
     };
     let address = SocketAddr::new(config.listen_ip, config.neighbour_port);
@@ -38,13 +44,13 @@ async fn bind(ip: IpAddr, port: u16) -> std::io::Result<TcpListener> {
 }
 
 /// Takes the port of the last run if it is free: while the controllers are down, nobody can tell the other hosts about a new one.
-async fn bind_as_before(ip: IpAddr, memory: &Path) -> std::io::Result<TcpListener> {
+async fn bind_as_before(ip: IpAddr, first_choice: u16, memory: &Path) -> std::io::Result<TcpListener> {
     if let Some(port) = std::fs::read_to_string(memory).ok().and_then(|text| text.trim().parse::<u16>().ok())
         && let Ok(listener) = bind(ip, port).await
     {
         return Ok(listener);
     }
-    let listener = TcpListener::bind((ip, 0)).await?;
+    let listener = TcpListener::bind(&[first_choice, 0].map(|port| SocketAddr::new(ip, port))[..]).await?;
     if let Err(error) = file::replace(memory, format!("{}\n", listener.local_addr()?.port()).as_bytes(), 0o644) {
         tracing::warn!(%error, "cannot save the port for other hosts; it will change at the next start");
     }
@@ -62,8 +68,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let memory = folder.path().join("port");
         // Other tests use 127.0.0.1, and could take the port in between.
-        let bind = async || bind_as_before(Ipv4Addr::new(127, 0, 47, 1).into(), &memory).await.unwrap();
+        let bind = async || bind_as_before(Ipv4Addr::new(127, 0, 47, 1).into(), USUAL_PORT, &memory).await.unwrap();
         let first = bind().await.local_addr().unwrap();
+        assert_eq!(first.port(), USUAL_PORT);
         let taken = bind().await;
         assert_eq!(taken.local_addr().unwrap(), first);
         let second = bind().await.local_addr().unwrap();
