@@ -122,6 +122,7 @@ def shoot_all(page: Page, folder: Path) -> None:
 def main() -> None:
     with cluster(sys.argv[1], "docker") as demo, third_host(demo), chromium() as browser:
         fill(demo)
+        demo.run("protect api --yes")
         page = demo.sign_in(browser)
         expect(page.get_by_text("No problems")).to_be_visible(timeout=180_000)
         expect(page.get_by_text("4 of 6 done")).to_be_visible(timeout=180_000)

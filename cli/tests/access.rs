@@ -136,7 +136,8 @@ fn tokens_are_saved_after_a_login_and_only_sent_to_their_cluster() {
     ok(run(&["app", "list", "--context", "one"], ""));
     ok(run(&["context", "use", "one"], ""));
     ok(run(&["app", "list"], ""));
-    assert_eq!((one.sent().len(), two.sent().len()), (before.0 + 2, before.1 + 1));
+    // Each asks for the apps and for their problems.
+    assert_eq!((one.sent().len(), two.sent().len()), (before.0 + 4, before.1 + 2));
 
     // A saved token is never sent to a URL from another source.
     let elsewhere = [("PONTOON_URL", two.url())];
@@ -145,7 +146,7 @@ fn tokens_are_saved_after_a_login_and_only_sent_to_their_cluster() {
     assert!(output.contains("PONTOON_TOKEN"), "{output}");
     let output = failed(pontoon(home.path(), &["app", "list", "--context", "one"], "", &elsewhere), 2);
     assert!(output.contains("both select a cluster"), "{output}");
-    assert_eq!(two.sent().len(), before.1 + 1);
+    assert_eq!(two.sent().len(), before.1 + 2);
     // An existing context is not changed to another cluster.
     let output = failed(run(&["login", &two.url(), "--token-stdin", "--name", "one"], "secret"), 2);
     assert!(output.contains("--name"), "{output}");

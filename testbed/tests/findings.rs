@@ -93,9 +93,12 @@ impl Shop {
 fn an_app_that_is_live_but_broken_has_findings_and_keeps_its_database_file() -> Result<()> {
     let files = [("index.html", "<script src=/a.js></script><a href=//localhost:3000>"), ("config.ini", "a = 1")];
     let Some(shop) = Shop::deploy(&files)? else { return Ok(()) };
-    for id in shop.until_found("file_exposed:/config.ini local_url assets_fail")?.keys() {
+    let found = shop.until_found("file_exposed:/config.ini local_url assets_fail")?;
+    shop.0.until_problem("shop: it has severe findings (file_exposed)")?;
+    for id in found.keys() {
         shop.run(&format!("finding dismiss {id}"))?;
     }
+    ensure!(!shop.0.run(&["status"])?.ok()?.contains("severe findings"));
     ensure!(shop.run("finding dismiss page_fails").is_err());
     for path in ["/do/connect/127.0.0.1/6379", "/do/connect/127.0.0.1/25", "/do/mail", "/do/count"] {
         shop.get(path)?;
@@ -297,6 +300,10 @@ fn files_outside_volumes_are_a_gap_and_a_second_servo_shares_them() -> Result<()
     let verdict = shop.0.run(&["protect", "shop", "--yes"])?;
     ensure!(verdict.stdout.contains("shop loses the files that it has written to /app/photos"), "{}", verdict.stdout);
     verdict.failed(1)?;
+    let gap = "fails, shop loses the files that it has written to /app/photos";
+    shop.0.until_problem(gap)?;
+    let listed = shop.0.run(&["app", "list"])?;
+    ensure!(listed.stderr.contains(gap), "{listed:?}");
 
     let scaled = shop.0.run(&["scale", "2", "--app", "shop"])?;
     ensure!(scaled.stderr.contains("shop keeps /app/photos in the volume app-photos"), "{}", scaled.stderr);

@@ -90,7 +90,11 @@ fn until_paths(lab: &Lab, wanted: &[&str]) -> Result<()> {
 fn until_problems(lab: &Lab, wanted: &[&str]) -> Result<()> {
     until("the problems", PATIENCE, || {
         let status = lab.json(&["status"])?;
-        let all = status["problem_details"].as_array().into_iter().flatten().filter(|problem| problem["app"].is_null());
+        let all = status["problem_details"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|problem| problem["app"].is_null() && problem["kind"] != "not_protected");
         let all: Vec<_> = all.map(|one| format!("{} {}", one["kind"], one["subject"]).replace('"', "")).collect();
         ensure!(all == wanted, "{:#}", status["problems"]);
         Ok(())

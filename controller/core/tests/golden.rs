@@ -1855,6 +1855,8 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "OrderRow.suggested", &OrderRow { suggested: Some(at), ..order() });
     let traffic = Traffic { allow_http: true, ..Traffic::default() };
     row(&mut text, "TrafficRow.allow_http", &TrafficRow { app: app.clone(), traffic, version: 2 });
+    let traffic = Traffic { own_failover: true, ..Traffic::default() };
+    row(&mut text, "TrafficRow.own_failover", &TrafficRow { app: app.clone(), traffic, version: 2 });
     let port =
         PortRow { port: 1883, app: app.clone(), process: name("tcp-mqtt"), settings: port_settings(), added_at: at };
     row(&mut text, "PortRow", &port);

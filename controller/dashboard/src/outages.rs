@@ -49,7 +49,7 @@ impl Latest {
             pontoon_kit::spawn(async move {
                 let found = check
                     .await
-                    .unwrap_or_else(|failure| Outages { outages: Vec::new(), unchecked: vec![failure.message] });
+                    .unwrap_or_else(|failure| Outages { unchecked: vec![failure.message], ..Outages::default() });
                 let due = Instant::now() + began.elapsed() * REST;
                 shared.send_replace(State { latest: Some(Checked { at, found, due }.into()), is_checking: false });
             });
@@ -79,7 +79,7 @@ mod tests {
             sleep(Duration::from_secs(pause)).await;
             let check = async move {
                 sleep(Duration::from_secs(2)).await;
-                Ok(Outages { outages: Vec::new(), unchecked: vec![name.to_owned()] })
+                Ok(Outages { unchecked: vec![name.to_owned()], ..Outages::default() })
             };
             assert_eq!(
                 latest.get(check).await.as_ref().map(|checked| checked.found.unchecked[0].as_str()),

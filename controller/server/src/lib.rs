@@ -27,6 +27,7 @@ mod error;
 mod fixture;
 mod git_sync;
 mod history;
+mod latest_gaps;
 mod leader;
 mod machines;
 mod mail;

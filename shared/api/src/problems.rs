@@ -77,6 +77,12 @@ pub enum ProblemKind {
     AppServerErrors,
     AppSlow,
     AppWaiting,
+    /// It exposes a private file, fails its first page, or lacks a table or a module.
+    SevereFinding,
+    /// An app or the cluster would stay down after the loss of a site, although there are three.
+    NotProtected,
+    /// The subject is the host name.
+    NameHasOneSite,
     BaseImageStale,
     RenewalBlocked,
     ImageUpdateFailed,

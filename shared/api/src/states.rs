@@ -118,6 +118,14 @@ open_enums! {
         Data = "data",
     }
 
+    /// Whether visitors who come by name are served again without a person, whichever site fails.
+    Survival {
+        Survives = "survives",
+        /// It would, but nobody knows where one of its names leads.
+        Uncertain = "uncertain",
+        Fails = "fails",
+    }
+
     OperationKind {
         CreateService = "create_service",
         ForkService = "fork_service",

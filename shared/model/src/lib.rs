@@ -113,7 +113,7 @@ pub use traffic::acme::{
 pub use traffic::address_range::{AddressRange, InvalidAddressRange};
 pub use traffic::certificate::{Certificate, CertificateOrigin};
 pub use traffic::dns_failover::{CloudflareRow, DnsFailoverRow, DnsTrouble};
-pub use traffic::domain::{Domain, DomainRow, InvalidDomain, is_below_localhost};
+pub use traffic::domain::{Domain, DomainRow, InvalidDomain, WILDCARD_DNS, is_below_localhost};
 pub use traffic::edge::{EdgeEntry, EdgeKey, EdgeKeys, EdgeStamp, EdgeTable};
 pub use traffic::link::{InternalRoutes, InternalTable, InternalTarget, Link, LinksRow, MemberUse};
 pub use traffic::peer::{PeerRow, Reach};

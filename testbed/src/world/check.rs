@@ -25,9 +25,11 @@ const RECOVERY: Duration = Duration::from_secs(180);
 const SERVED_WITHIN: Duration = Duration::from_secs(5);
 /// Longer than the pause and two requests of that visitor.
 const SERVED_BY_NAME_WITHIN: Duration = Duration::from_secs(12);
-/// The first is true of any site behind NAT. The others tell what has happened, and go away with time or when a person has seen them.
+/// The first is true of any site behind NAT, and the second of the apps that have one copy on purpose. The others tell
+/// what has happened, and go away with time or when a person has seen them.
 const EXPECTED: &[ProblemKind] = &[
     ProblemKind::MembersUnreachable,
+    ProblemKind::NotProtected,
     ProblemKind::WritesLost,
     ProblemKind::OlderVolumeReplaced,
     ProblemKind::AppServerErrors,

@@ -9,7 +9,7 @@ use super::{root, sources};
 /// The modules of `controller/server`, lowest first.
 const SERVER: &[&[&str]] = &[
     // What knows nothing of a cluster.
-    &["causes", "web", "mail", "certificate_chain", "rest_tls", "config", "audit", "blobs"],
+    &["causes", "web", "mail", "certificate_chain", "rest_tls", "config", "audit", "blobs", "latest_gaps"],
     // What features build on.
     &["peers", "network", "sealing", "error", "tasks", "trust", "leader", "sessions", "history", "rest"],
     // The features.

@@ -9,7 +9,7 @@ use pontoon_api::{App, CreateApp, call};
 use pontoon_model::{AppLimits, AppName, MemoryBytes};
 
 use super::label;
-use crate::args::AppArg;
+use crate::args::{AppArg, Format};
 use crate::client::Client;
 use crate::error::Usage;
 use crate::output::{self, age, or_none, pairs, table};
@@ -116,7 +116,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                 output::note(&note);
             }
         }
-        Verb::List => output::print(session.format, &client.send(call::list_apps()).await?, |apps| list(apps))?,
+        Verb::List => list_with_problems(session).await?,
         Verb::Show(which) => {
             let app = client.send(call::show_app(&which.name()?)).await?;
             let found = findings::soon(client, &app.name).await;
@@ -186,6 +186,26 @@ fn confirm(name: &AppName) -> anyhow::Result<()> {
     );
     if !confirm::types_name(name, &prompt)? {
         bail!("the name does not match {name}; nothing was destroyed");
+    }
+    Ok(())
+}
+
+async fn list_with_problems(session: &Session) -> anyhow::Result<()> {
+    let client = &session.client;
+    let status = async {
+        match session.format {
+            Format::Table => client.send(call::show_status()).await.map(|status| status.problem_details),
+            _ => Ok(Vec::new()),
+        }
+    };
+    let (apps, problems) = tokio::join!(client.send(call::list_apps()), status);
+    output::print(session.format, &apps?, |apps| list(apps))?;
+    match problems {
+        Ok(problems) => {
+            let of_apps = problems.iter().filter(|problem| problem.app.is_some());
+            of_apps.for_each(|problem| output::note(&output::one_line(&format!("problem: {problem}"))));
+        }
+        Err(error) => output::note(&format!("warning: cannot tell whether these apps have problems: {error}")),
     }
     Ok(())
 }

@@ -27,7 +27,7 @@ pub enum Command {
     /// List, snapshot, restore, move or remove the volumes of apps
     #[command(subcommand)]
     Volume(volume::Verb),
-    /// Make an app and its databases survive the loss of a site
+    /// Make an app and all that it links to survive the loss of a site
     Protect(protect::ProtectArgs),
     /// Back up the whole cluster, on a schedule or into a file, and restore it
     #[command(subcommand)]

@@ -3,12 +3,13 @@
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use pontoon_api::call;
 use pontoon_api::data::replication::SetReplicas;
-use pontoon_api::observability::outages::{Gap, Outages, Remedy, RemedyChange};
+use pontoon_api::observability::outages::{Gap, Remedy, RemedyChange, SiteGap, Verdict};
 use pontoon_api::problems::Severity;
+use pontoon_api::states::Survival;
 use pontoon_model::{AppName, ProcessName, SiteName};
 use serde::Serialize;
 use serde_json::json;
@@ -26,28 +27,24 @@ const NEXT_UPDATE: Duration = Duration::from_secs(120);
 #[derive(Debug, Args)]
 #[command(after_help = "To keep an app from being deleted, use `pontoon app lock`.")]
 pub struct ProtectArgs {
-    /// App or database
+    /// App, database or compose project
     app: AppName,
     #[command(flatten)]
     yes: YesArg,
 }
 
 #[derive(Serialize)]
-struct SiteGap<'a> {
+struct PrintedGap<'a> {
     site: &'a SiteName,
     #[serde(flatten)]
     gap: &'a Gap,
 }
 
 pub(super) async fn run(session: &Session, ProtectArgs { app, yes }: ProtectArgs) -> anyhow::Result<()> {
-    let client = &session.client;
-    let row = client.send(call::show_app(&app)).await?;
-    ensure!(row.live.is_some(), "{app} has not been deployed yet");
-    let mut concerned = Vec::from_iter(client.send(call::list_links(&app)).await?.into_values().map(|link| link.app));
-    concerned.push(app.clone());
-    replicas::until_joined(session, &concerned).await?;
-    let before = client.send(call::show_outages()).await?;
-    let mut remedies = Vec::from_iter(gaps(&before, &concerned).filter_map(|one| one.gap.remedy.clone()));
+    let Verdict { mut needs, .. } = verdict(session, &app).await?;
+    needs.push(app.clone());
+    replicas::until_joined(session, &needs).await?;
+    let mut remedies = Vec::from_iter(verdict(session, &app).await?.gaps.into_iter().filter_map(|one| one.gap.remedy));
     // Databases first: an app's second servo needs less.
     remedies.sort_by_key(|remedy| (remedy.app == app, remedy.app.clone()));
     remedies.dedup_by_key(|remedy| remedy.app.clone());
@@ -64,40 +61,43 @@ pub(super) async fn run(session: &Session, ProtectArgs { app, yes }: ProtectArgs
         let left = || format!("{} did not get {}; `pontoon protect {app}` continues", remedy.app, remedy.what);
         apply(session, remedy).await.with_context(left)?;
     }
-    let after = until_in_effect(session, &remedies).await?;
-    let left = Vec::from_iter(gaps(&after, &concerned));
-    let line = |SiteGap { site, gap }: &SiteGap<'_>| {
+    let after = until_in_effect(session, &app, &remedies).await?;
+    let line = |SiteGap { site, gap }: &SiteGap| {
         let step = gap.next_step.as_ref().map(|step| format!("; {step}")).unwrap_or_default();
         format!("\n  if {site} fails: {}", output::one_line(&format!("{}{step}", gap.message)))
     };
-    let survives = left.iter().all(|one| one.gap.severity != Severity::Critical);
-    let verdict = if survives { "survives the loss of any site" } else { "does not survive the loss of every site" };
-    let report = json!({ "made": remedies, "survives": survives, "gaps": left });
-    output::print(session.format, &report, |_| format!("{app} {verdict}{}", String::from_iter(left.iter().map(line))))?;
-    ensure!(survives, "some gaps need more than this command; see `pontoon status --sites`");
+    let survives = after.survival == Survival::Survives;
+    let gaps = Vec::from_iter(after.gaps.iter().map(|SiteGap { site, gap }| PrintedGap { site, gap }));
+    let report = json!({ "made": remedies, "survives": survives, "verdict": after.to_string(), "gaps": gaps });
+    let text = output::one_line(&after.to_string()).into_owned() + &String::from_iter(after.gaps.iter().map(line));
+    output::print(session.format, &report, |_| text)?;
+    ensure!(survives, "{app} needs more than this command can do; take the steps above, and run it again");
     Ok(())
 }
 
-/// A replica takes over by itself only after its next update. Returns the last report, also if that does not come in time.
-async fn until_in_effect(session: &Session, made: &[Remedy]) -> anyhow::Result<Outages> {
+async fn verdict(session: &Session, app: &AppName) -> anyhow::Result<Verdict> {
+    if let Some(verdict) = session.client.send(call::show_outages()).await?.verdict_of(app) {
+        return Ok(verdict.clone());
+    }
+    let row = session.client.send(call::show_app(app)).await?;
+    ensure!(row.live.is_some(), "{app} has not been deployed yet");
+    bail!("the cluster has no verdict for {app}: it is a standby, or `pontoon upgrade` must come first")
+}
+
+/// A replica takes over by itself only after its next update. Returns the last verdict, also if that takes too long.
+async fn until_in_effect(session: &Session, app: &AppName, made: &[Remedy]) -> anyhow::Result<Verdict> {
     let is_replica = |remedy: &&Remedy| matches!(&remedy.change, RemedyChange::Replicas(set) if set.failover.is_some());
-    let apps = Vec::from_iter(made.iter().filter(is_replica).map(|remedy| remedy.app.clone()));
+    let is_open = |SiteGap { gap, .. }: &SiteGap| {
+        gap.severity == Severity::Critical && made.iter().filter(is_replica).any(|one| gap.subject == one.app.as_str())
+    };
     let began = Instant::now();
     loop {
-        let report = session.client.send(call::show_outages()).await?;
-        let is_open = |SiteGap { gap, .. }| !gap.is_of_cluster() && gap.severity == Severity::Critical;
-        if !gaps(&report, &apps).any(is_open) || began.elapsed() > NEXT_UPDATE {
-            return Ok(report);
+        let verdict = verdict(session, app).await?;
+        if !verdict.gaps.iter().any(is_open) || began.elapsed() > NEXT_UPDATE {
+            return Ok(verdict);
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-}
-
-/// Those of these apps and of the whole cluster.
-fn gaps<'a>(all: &'a Outages, apps: &[AppName]) -> impl Iterator<Item = SiteGap<'a>> {
-    let of_sites = all.outages.iter().filter(|outage| outage.host.is_none());
-    let gaps = of_sites.flat_map(|outage| outage.gaps.iter().map(|gap| SiteGap { site: &outage.site, gap }));
-    gaps.filter(|SiteGap { gap, .. }| gap.is_of_cluster() || apps.iter().any(|app| gap.subject == app.as_str()))
 }
 
 async fn apply(session: &Session, Remedy { app, change, streams, .. }: &Remedy) -> anyhow::Result<()> {

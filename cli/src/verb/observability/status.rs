@@ -57,13 +57,15 @@ async fn compare_versions(client: &Client) -> anyhow::Result<String> {
     })
 }
 
-fn show_outages(Outages { outages, unchecked }: &Outages) -> String {
+fn show_outages(Outages { outages, unchecked, verdicts }: &Outages) -> String {
     let of_outage = |outage: &Outage| {
         let is_its_site = |other: &&Outage| other.site == outage.site && other.host.is_none() && outage.host.is_some();
         show_outage(outage, outages.iter().find(is_its_site))
     };
     let unchecked = unchecked.iter().map(|sentence| format!("not checked: {sentence}")).collect::<Vec<_>>().join("\n");
-    let parts = outages.iter().map(of_outage).chain(Some(unchecked).filter(|text| !text.is_empty()));
+    let verdicts =
+        Vec::from_iter(verdicts.iter().map(|verdict| output::one_line(&verdict.to_string()).into_owned())).join("\n");
+    let parts = outages.iter().map(of_outage).chain([unchecked, verdicts].into_iter().filter(|text| !text.is_empty()));
     parts.collect::<Vec<_>>().join("\n\n")
 }
 

@@ -27,8 +27,9 @@ pub enum Verb {
     },
     /// Change an app's traffic settings
     #[command(after_help = "\
-Settings: affinity, compress, retry_unsafe, http2, allow_http, https_only, maintenance (on or off); hold, slow_start, first_byte, idle, hsts
-(times like 10s); body, head (sizes like 10MiB); rate, servo_requests (numbers); retry_statuses (like 502,503);
+Settings: affinity, compress, retry_unsafe, http2, allow_http, https_only, own_failover, maintenance (on or off);
+hold, slow_start, first_byte, idle, hsts (times like 10s); body, head (sizes like 10MiB);
+rate, servo_requests (numbers); retry_statuses (like 502,503);
 error_page, maintenance_page (HTML, or @FILE). NAME= resets a setting to its default.")]
     Set(SetArgs),
     /// Require a password, or a sign-in as a member of the project
@@ -96,6 +97,7 @@ const SETTINGS: &[(&str, &str, Kind)] = &[
     ("rate", "rate", Kind::Number),
     ("allow_http", "allow_http", Kind::Switch),
     ("https_only", "https_only", Kind::Switch),
+    ("own_failover", "own_failover", Kind::Switch),
     ("hsts", "hsts_seconds", Kind::Seconds),
     ("maintenance", "maintenance", Kind::Switch),
     ("maintenance_page", "maintenance_page", Kind::Page),

@@ -122,22 +122,12 @@ async fn a_whole_project_is_tried_and_nothing_is_stored_also_before_an_upgrade_i
     assert_eq!((&refusals[..], &notes[..]), (&[][..], &[][..]));
     assert!(restarts.contains(&3) && restarts.contains(&11) && !restarts.contains(&8), "{restarts:?}");
     expect![[r#"
-        a: 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
-        a: no balancer is left, so no request is answered
-        a: pair takes no writes until members return; healthy members left: 1
-        a: queue takes no writes until members return; healthy members left: 1
-        a: web goes on with 2 of 3 web servos
-        b: 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
-        b: no balancer is left, so no request is answered
-        b: files is down until `pontoon volume failover --app files`, and loses the writes of up to 82 s
-        b: pair takes no writes until members return; healthy members left: 1
-        b: web goes on with 2 of 3 web servos
-        c: 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
-        c: no balancer is left, so no request is answered
-        c: legacy is down and loses all its data, of which no copy is left
-        c: orders takes no writes until members return; healthy members left: 2. It is used by web
-        c: queue takes no writes until members return; healthy members left: 1
-        c: web goes on with 2 of 3 web servos"#]]
+        files does not survive the loss of any of its sites: without b, files is down until `pontoon volume failover --app files`, and loses the writes of up to 82 s; without a, 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
+        legacy does not survive the loss of any of its sites: without c, legacy is down and loses all its data, of which no copy is left; without a, 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
+        orders does not survive the loss of any of its sites: without c, orders takes no writes until members return; healthy members left: 2; without a, 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
+        pair does not survive the loss of any of its sites: without a, pair takes no writes until members return; healthy members left: 1; without b, pair takes no writes until members return; healthy members left: 1
+        queue does not survive the loss of any of its sites: without a, queue takes no writes until members return; healthy members left: 1; without c, queue takes no writes until members return; healthy members left: 1
+        web does not survive the loss of any of its sites: without c, orders takes no writes until members return; healthy members left: 2; without a, 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed"#]]
     .assert_eq(&site_loss.join("\n"));
     assert_eq!((&forecasts[1].refusals, &forecasts[1].restarts), (refusals, restarts));
 }
@@ -227,10 +217,8 @@ async fn a_project_admin_is_told_that_one_server_does_not_survive_and_nothing_of
     let plan = Plan::default().deploy("web", &[PROCFILE]).with("web", json!({"scale": {"count": 2}}));
     let plan = plan.database("orders", json!({"kind": "postgres"})).attach("web", "orders");
     expect![[r#"
-        a: 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
-        a: no balancer is left, so no request is answered
-        a: orders is down and loses all its data, of which no copy is left. It is used by web
-        a: web is down, without a web servo"#]]
+        orders does not survive the loss of a: orders is down and loses all its data, of which no copy is left
+        web does not survive the loss of a: orders is down and loses all its data, of which no copy is left"#]]
     .assert_eq(&plan.tried(&api, &admin).await.site_loss.join("\n"));
 
     let prying = Plan::default().attach("web", "blog").with("blog", json!("remove_app")).app("new");

@@ -13,7 +13,7 @@ use pontoon_core::State;
 use pontoon_model::{App, AppName, CollectMap, Timestamp};
 use pontoon_proto::RequestCounts;
 
-use super::{log_drain, webhook};
+use super::{findings, log_drain, webhook};
 use crate::builds::image_updates;
 use crate::data::{backup, replication, volumes};
 use crate::machines::network::Graph;
@@ -37,6 +37,8 @@ pub(crate) struct MachineReports {
     pub(crate) unkept: Vec<pontoon_api::observability::usage::UnkeptFiles>,
     pub(crate) written: super::outages::written::WrittenFiles,
     pub(crate) written_paths: pontoon_core::data::readiness::WrittenPaths,
+    /// By app: the codes of its severe findings.
+    pub(crate) findings: BTreeMap<AppName, BTreeSet<pontoon_api::states::FindingCode>>,
     pub(crate) tag_checks: image_updates::TagChecks,
     pub(crate) network: Graph,
     /// Finding these needs the sealing keys.
@@ -102,6 +104,7 @@ pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts,
         let serving = facts.serving.get(&app.name).copied().unwrap_or_default();
         let (responses, waiting) = (reports.responses.get(&app.name), facts.waiting.get(&app.name));
         problems.extend(apps::problems::all(state, app, serving, responses, waiting.map(Vec::as_slice)));
+        problems.extend(reports.findings.get(&app.name).map(|codes| findings::problem::of(&app.name, codes)));
         problems.extend(apps::job_problems::all(state, app, now));
         problems.extend(apps::maintenance::problem(state, app, &reports.old_base_images, &reports.unkept));
         problems.extend(image_updates::problem(state, app, &reports.tag_checks));

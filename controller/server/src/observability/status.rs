@@ -15,7 +15,9 @@ use pontoon_model::{App, AppName, ControllerId, HostState, MachineRole, ProcessN
 use pontoon_proto::RequestCounts;
 use tokio::task::JoinError;
 
+use super::outages::written::WrittenFiles;
 use super::problems::{self, AppFacts, MachineReports, ProblemTimes};
+use super::{findings, outages};
 use crate::builds::image_updates;
 use crate::data::volumes;
 use crate::machines::controllers;
@@ -84,13 +86,25 @@ async fn gather(api: &Api, state: &State) -> MachineReports {
     let tag_checks = image_updates::tag_checks(&usage);
     let unkept = crate::apps::unkept::reported(state, &usage);
     let written_paths = crate::apps::unkept::written_paths(state, &usage);
+    let (written, findings) = (WrittenFiles::of(state, &usage), findings::problem::severe(state, &usage));
     let old_base_images = crate::apps::maintenance::old_base_images(usage);
     let mut responses: BTreeMap<AppName, RequestCounts> = BTreeMap::new();
     for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {
         responses.entry(row.app).or_default().add(&row.windows[2]);
     }
     let conflicts = super::conflicts::all(&api.cluster, state);
-    MachineReports { conflicts, responses, volumes, old_base_images, unkept, written_paths, tag_checks, ..machines }
+    MachineReports {
+        conflicts,
+        responses,
+        volumes,
+        old_base_images,
+        unkept,
+        written,
+        written_paths,
+        findings,
+        tag_checks,
+        ..machines
+    }
 }
 
 fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, reports: &MachineReports) -> Status {
@@ -115,7 +129,13 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
             timing_warning: api.consensus.timing().warning,
         };
         problems.extend(problems::of_cluster(state, reports, &this, now, api.acme_by_dns));
+        outages::problems::renew(api.gaps(), state, reports, now);
     }
+    let is_visible = |problem: &Problem| match &problem.app {
+        Some(app) => state.app(app).is_some() && caller.can_read(app),
+        None => caller.can_read_all(),
+    };
+    problems.extend(api.gaps().problems().into_iter().filter(is_visible));
     let own_projects = state.projects().filter(|project| caller.can_read_project(project));
     for project in own_projects {
         problems.extend(crate::projects::disk::problem(project));

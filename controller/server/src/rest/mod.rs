@@ -45,6 +45,7 @@ use tokio::sync::watch;
 use crate::audit::AuditLog;
 use crate::blobs::{BlobStore, Fetcher, Replicator};
 use crate::history::History;
+use crate::latest_gaps::LatestGaps;
 use crate::leader::WaitReasons;
 use crate::network::Network;
 use crate::sessions::empty_databases::EmptyDatabases;
@@ -72,6 +73,7 @@ pub struct Api {
 /// Values computed from the parts.
 struct Derived {
     empty_databases: EmptyDatabases,
+    gaps: LatestGaps,
     /// The token of `token_file`, accepted until it is committed.
     first_token: Option<Arc<ApiToken>>,
 }
@@ -80,7 +82,12 @@ impl Api {
     /// Shares `parts`.
     pub fn new(parts: ApiParts) -> Self {
         let first_token = parts.token.map(auth::first_token);
-        Self { parts: Arc::new((parts, Derived { first_token, empty_databases: EmptyDatabases::default() })) }
+        let derived = Derived { first_token, empty_databases: EmptyDatabases::default(), gaps: LatestGaps::default() };
+        Self { parts: Arc::new((parts, derived)) }
+    }
+
+    pub(crate) fn gaps(&self) -> &LatestGaps {
+        &self.parts.1.gaps
     }
 
     pub(crate) fn empty_databases(&self) -> &EmptyDatabases {

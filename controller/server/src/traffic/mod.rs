@@ -10,7 +10,7 @@ pub(crate) mod edge;
 mod edge_keys;
 pub(crate) mod ports;
 pub(crate) mod problems;
-mod records;
+pub(crate) mod records;
 pub(crate) mod zone;
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub(super) fn reachable_at(
 }
 
 /// Whether the others can dial a balancer, by its name. It lacks those that nobody has reached lately.
-pub(super) type Dialable = BTreeMap<String, bool>;
+pub(crate) type Dialable = BTreeMap<String, bool>;
 
 pub(super) async fn dialable(api: &Api) -> Dialable {
     Graph::gather(api).await.dialable_balancers()
@@ -70,7 +70,7 @@ pub(super) async fn of_domain(api: &Api, state: &State, host: &str, app: Option<
 }
 
 /// The records that lead `host` to the cluster; none if the balancers answer for it themselves.
-pub(super) fn of_host(state: &State, dialable: &Dialable, host: &str, app: Option<&AppName>) -> Vec<DnsRecord> {
+pub(crate) fn of_host(state: &State, dialable: &Dialable, host: &str, app: Option<&AppName>) -> Vec<DnsRecord> {
     // The name at the top of a zone cannot be an alias.
     let has_parent = host.matches('.').count() > 1;
     match (state.edge().zone(), app) {

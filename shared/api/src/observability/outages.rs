@@ -10,14 +10,57 @@ use serde::{Deserialize, Serialize};
 use crate::apps::SetScale;
 use crate::data::replication::SetReplicas;
 use crate::problems::Severity;
-use crate::states::GapKind;
+use crate::states::{GapKind, Survival};
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Outages {
     /// Each site, followed by its hosts unless it is a single machine.
     pub outages: Vec<Outage>,
     /// What could not be examined, in sentences.
     pub unchecked: Vec<String>,
+    /// One for each app, database and compose project that runs.
+    #[serde(default)]
+    pub verdicts: Vec<Verdict>,
+}
+
+impl Outages {
+    /// The verdict of a compose service is that of its project.
+    pub fn verdict_of(&self, app: &AppName) -> Option<&Verdict> {
+        self.verdicts.iter().find(|verdict| verdict.subject == *app || verdict.services.contains(app))
+    }
+}
+
+/// Whether an app survives the loss of any one site, with its names and with all that it links to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Verdict {
+    /// An app, a database or a compose project.
+    pub subject: AppName,
+    /// The apps of a compose project.
+    pub services: Vec<AppName>,
+    /// The apps and databases that it links to, also through others.
+    pub needs: Vec<AppName>,
+    pub survival: Survival,
+    /// The answer, and what would be lost.
+    pub sentence: String,
+    /// Set if one of its names leads to one site, or to an unknown address.
+    pub next_step: Option<String>,
+    /// All that concern it, also those that would be over by themselves.
+    pub gaps: Vec<SiteGap>,
+}
+
+/// A gap, and the site whose loss would cause it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteGap {
+    pub site: SiteName,
+    pub gap: Gap,
+}
+
+/// The sentence and the next step, in one line.
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.sentence)?;
+        self.next_step.iter().try_for_each(|step| write!(f, "; {step}"))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -55,6 +98,9 @@ pub struct Gap {
     pub message: String,
     /// What closes the gap beforehand, if anything does.
     pub next_step: Option<String>,
+    /// Whether writes could be lost that have been answered.
+    #[serde(default)]
+    pub loses_writes: bool,
     /// The writes after this time would be lost, in Unix milliseconds; 0 if all would.
     pub loses_writes_since: Option<u64>,
     /// Set if `pontoon protect` can close it.

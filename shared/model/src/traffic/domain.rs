@@ -158,6 +158,9 @@ pub struct DomainRow {
     pub added_at: Timestamp,
 }
 
+/// A public DNS service that resolves `ANY.1-2-3-4.sslip.io` to 1.2.3.4.
+pub const WILDCARD_DNS: &str = "sslip.io";
+
 /// Such a name never leaves its machine, so plain HTTP is safe there. No public authority certifies it.
 pub fn is_below_localhost(host: &str) -> bool {
     host.ends_with(".localhost")

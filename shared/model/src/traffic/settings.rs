@@ -54,6 +54,10 @@ pub struct Traffic {
     /// Whether plain HTTP is served although the name has a certificate. Left out if false.
     #[since(8)]
     pub allow_http: bool,
+    /// Whether a DNS service or a proxy in front sends visitors to another site when one fails. The app's names are
+    /// then not examined. Left out if false.
+    #[since(8)]
+    pub own_failover: bool,
 }
 
 impl Traffic {
@@ -81,6 +85,7 @@ impl Traffic {
         let mut fields = serde_json::to_value(self)?;
         fields["compress"] = self.compress.into();
         fields["allow_http"] = self.allow_http.into();
+        fields["own_failover"] = self.own_failover.into();
         Ok(fields)
     }
 
@@ -143,6 +148,7 @@ impl Default for Traffic {
             rate: 0,
             compress: false,
             allow_http: false,
+            own_failover: false,
             https_only: false,
             hsts_seconds: 0,
             maintenance: false,

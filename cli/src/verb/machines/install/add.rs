@@ -6,6 +6,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use pontoon_api::call;
+use pontoon_api::observability::outages::Gap;
+use pontoon_api::states::GapKind;
 use pontoon_kit::IpOrName;
 use pontoon_kit::network::is_public;
 use pontoon_model::MachineRole;
@@ -273,6 +275,7 @@ async fn report(
         Layout::fetch(client).await?.summary(),
         about_base_domain(base_domain, http)
     );
+    text.extend(names_of_one_site(client).await);
     if matches!(client.send(call::show_dashboard()).await, Ok(None)) {
         text.push_str(&format!(
             "\nFor a dashboard at https://pontoon.{base_domain}, with accounts for your team, run \
@@ -284,4 +287,17 @@ async fn report(
     output::print(format, machine, |_| text)?;
     warning.iter().for_each(|warning| output::note(warning));
     Ok(())
+}
+
+/// A line for each, with the DNS records that it lacks.
+async fn names_of_one_site(client: &Client) -> Vec<String> {
+    let outages = match client.send(call::show_outages()).await {
+        Ok(found) => found.outages,
+        Err(error) => {
+            return vec![format!("\nThe host names were not checked: {error}. Run `pontoon status --sites`.")];
+        }
+    };
+    let gaps = outages.iter().filter(|outage| outage.host.is_none()).flat_map(|outage| &outage.gaps);
+    let line = |gap: &Gap| Some(format!("\n{} leads to one site only: {}.", gap.subject, gap.next_step.as_ref()?));
+    gaps.filter(|gap| gap.kind == GapKind::Domain).filter_map(line).collect()
 }

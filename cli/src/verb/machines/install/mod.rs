@@ -25,6 +25,7 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use pontoon_kit::IpOrName;
+use pontoon_model::WILDCARD_DNS;
 use pontoon_model::{HostName, MachineRole, SiteName};
 use serde::{Deserialize, Serialize};
 
@@ -40,8 +41,6 @@ use ports::WebPorts;
 const INSTALL: &str = include_str!("../../../../../packaging/install.sh");
 /// The site of machines that were given none.
 const DEFAULT_SITE: &str = "main";
-/// A public DNS service that resolves `ANY.1-2-3-4.sslip.io` to 1.2.3.4.
-const WILDCARD_DNS: &str = "sslip.io";
 const CONTINUES: &str = "the same command continues where it has stopped";
 const ALL_ROLES: [MachineRole; 3] = [MachineRole::Controller, MachineRole::Agent, MachineRole::Balancer];
 

@@ -7,6 +7,7 @@ use pontoon_api::query::AppQuery;
 use pontoon_api::states::ServoState;
 
 use super::{domains, logs, metrics, progress};
+use crate::pages::cluster::outages;
 use crate::pages::home::problems;
 use crate::pages::prelude::*;
 
@@ -28,13 +29,14 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         super::restart_effect(&api, &app),
         super::findings::show(&api, &app),
     )?;
-    let (usage, requests, status, charts, lines, latest) = tokio::join!(
+    let (usage, requests, status, charts, lines, latest, verdict) = tokio::join!(
         api.send(call::show_usage()),
         api.send(call::show_requests(&app)),
         api.send(call::show_status()),
         metrics::charts(&api, &app),
         logs::newest(&api, &app, 12),
         progress::latest(&api, &app),
+        outages::verdict(&api, &app),
     );
     let (status, usage, project) = (status?, usage.unwrap_or_default(), super::project_of(&row));
     let restart = Form::new(Endpoint::Restart, format!("/apps/{app}/restart"), "Restart").subject(&app);
@@ -56,6 +58,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
                 @if let Ok(requests) = &requests { (load(requests)) }
             }
             (notices(Tone::Warning, &row.waiting))
+            (verdict?)
         }
         @if row.live.is_some() { div.columns #charts { @for chart in charts.iter().flatten().take(2) { div.card { (chart) } } } }
         (card("Servos").show(html! { (servo_list(&servos, &usage, Some(&app))) (crash(&servos)) }))

@@ -39,7 +39,8 @@ const COMMON: [Setting; 6] = [
     ("body_bytes", Kind::Size, "Largest request body", "As in 10M; 0: no limit."),
     ("first_byte_ms", Kind::Time(1), "Wait for a response", "As in 60s."),
 ];
-const RARE: [Setting; 12] = [
+const RARE: [Setting; 13] = [
+    ("own_failover", Kind::Switch, "Its DNS or proxy fails over by itself", "Its names may then lead to one site."),
     ("https_only", Kind::Switch, "Also redirect names without a certificate", "For a proxy in front that has theirs."),
     ("hold_ms", Kind::Time(1), "Wait for a ready servo", ""),
     ("idle_ms", Kind::Time(1), "Idle timeout within a body", "0: none."),

@@ -3,7 +3,7 @@
 use pontoon_api::SetScale;
 use pontoon_api::data::replication::SetReplicas;
 use pontoon_api::observability::outages::{Gap, Outage, RemedyChange};
-use pontoon_api::states::GapKind;
+use pontoon_api::states::{GapKind, Survival};
 use pontoon_model::{HostName, SiteName};
 
 use crate::outages::Checked;
@@ -19,6 +19,17 @@ pub(crate) const SURVIVES: &str = "only requests in flight are lost.";
 /// A site of one machine has no entry of its own for that host.
 pub(crate) fn find<'a>(checked: Option<&'a Checked>, site: &SiteName, host: Option<&HostName>) -> Option<&'a Outage> {
     checked?.found.outages.iter().rfind(|one| one.site == *site && (one.host.is_none() || one.host.as_ref() == host))
+}
+
+/// Nothing for a visitor who may not see the whole cluster.
+pub(crate) async fn verdict(api: &Api, app: &AppName) -> Answer<Markup> {
+    if !may(Endpoint::ShowOutages) {
+        return Ok(html! {});
+    }
+    let checked = api.outages().await?;
+    let Some(verdict) = checked.as_ref().and_then(|checked| checked.found.verdict_of(app)) else { return Ok(html! {}) };
+    let tone = if verdict.survival == Survival::Survives { Tone::Good } else { Tone::Warning };
+    Ok(notices(tone, [format!("{verdict}.")]))
 }
 
 /// How old the answer is, and what it leaves out.

@@ -43,7 +43,7 @@ fn remedy(problem: &Problem) -> Markup {
         HostSuspect | HostLost | HostDockerDown | HostFirewallFlushed | HostDiskLow | HostPortsOpen | HostCloned => {
             ui::offer(Endpoint::ListHosts, format!("/hosts/{}", problem.subject), "Open the host")
         }
-        DelegationBroken => ui::offer(Endpoint::ShowBaseDomain, "/https/dns", "Check the DNS"),
+        DelegationBroken | NameHasOneSite => ui::offer(Endpoint::ShowBaseDomain, "/https/dns", "Check the DNS"),
         BalancerDisconnected | DnsFailoverFailing => {
             ui::offer(Endpoint::ListBalancers, "/hosts#balancers", "Open the balancers")
         }
@@ -75,6 +75,8 @@ fn remedy(problem: &Problem) -> Markup {
             ui::offer(Endpoint::ListProjects, format!("/projects/{}", problem.subject), "Open the project")
         }
         ProjectsOverlap => ui::offer(Endpoint::ListProjects, "/projects", "Open the projects"),
-        AuthorGone | TwoWriters | OldPassword | Unknown => of_app(Tab::Overview, "Open the app"),
+        AuthorGone | TwoWriters | OldPassword | SevereFinding | NotProtected | Unknown => {
+            of_app(Tab::Overview, "Open the app")
+        }
     }
 }

@@ -3,6 +3,7 @@
 mod databases;
 mod files;
 mod memory;
+pub(super) mod problem;
 mod symptoms;
 #[cfg(test)]
 mod tests;

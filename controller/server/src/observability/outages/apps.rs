@@ -1,7 +1,5 @@
 //! Says what an outage means for an app, and what would prevent that.
 
-use std::collections::BTreeSet;
-
 use pontoon_api::observability::outages::Gap;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::states::GapKind;
@@ -83,9 +81,24 @@ pub(super) fn gap_of(
             (GapKind::Data, Critical, what, Some(step))
         }
     };
-    let users = if severity == Critical { dependents(state, app, failure) } else { String::new() };
-    let message = format!("{app} {what}{users}");
-    Gap { next_step, loses_writes_since: lost_since(effect).map(|at| at.0), ..gap(kind, severity, app, message) }
+    Gap {
+        next_step,
+        loses_writes: loses_writes(state, app, effect),
+        loses_writes_since: lost_since(effect).map(|at| at.0),
+        ..gap(kind, severity, app, format!("{app} {what}"))
+    }
+}
+
+fn loses_writes(state: &State, app: &AppName, effect: &Effect) -> bool {
+    match effect {
+        Effect::FailsOver { .. } => true,
+        Effect::LosesVolumes { copy, .. } => {
+            let is_lossless = volume_replica::current(state, app).is_some_and(Replica::is_lossless);
+            !(is_lossless && copy.as_ref().is_some_and(|copy| copy.is_in_sync(state, app)))
+        }
+        Effect::ElectsPrimary => state.engine_of(app) == Engine::Valkey || has_asynchronous_commits(state, app),
+        _ => false,
+    }
 }
 
 pub(crate) fn has_asynchronous_commits(state: &State, app: &AppName) -> bool {
@@ -164,13 +177,4 @@ fn protection(state: &State, app: &AppName, failure: &Failure<'_>) -> String {
         None if group.is_some() => "add `x-pontoon: { replicas: 2, failover: auto }` to its compose file".into(),
         None => "set `replicas = 2` and `failover = \"auto\"` under [volumes] in its pontoon.toml".into(),
     }
-}
-
-/// The apps outside its group that have a link to it.
-fn dependents(state: &State, owner: &AppName, failure: &Failure<'_>) -> String {
-    let own = state.apps_of_owner(owner);
-    let linked =
-        own.iter().flat_map(|app| state.links_to(app)).filter(|(app, _, link)| !own.contains(app) && !link.standby);
-    let names = BTreeSet::from_iter(linked.filter(|(app, ..)| (failure.concerns)(app)).map(|(app, ..)| app.as_str()));
-    if names.is_empty() { String::new() } else { format!(". It is used by {}", Vec::from_iter(names).join(", ")) }
 }

@@ -2,10 +2,12 @@
 
 pub(crate) mod apps;
 mod domains;
+pub(crate) mod problems;
 pub(crate) mod project;
 mod remedies;
 #[cfg(test)]
 mod tests;
+mod verdict;
 pub(crate) mod written;
 
 use std::cmp::Reverse;
@@ -22,18 +24,18 @@ use pontoon_api::problems::Severity::{self, Critical};
 use pontoon_api::states::{ControllerRole, GapKind};
 use pontoon_core::State;
 use pontoon_core::what_if::outage;
-use pontoon_model::{AppName, HostName, HostState, SiteName, Timestamp};
+use pontoon_model::{HostName, HostState, SiteName, Timestamp};
 
 use super::problems::MachineReports;
 use super::status;
 use crate::data::volumes::describe;
+use crate::latest_gaps::Resolved;
 use crate::machines::problems::controllers::{can_store, is_voter};
 use crate::machines::problems::network;
 use crate::rest::Api;
 use crate::rest::error::ApiResult;
 use crate::rest::extract::{Json, Snapshot};
 use crate::rest::large_response::json_on_worker;
-use domains::Resolved;
 use written::WrittenFiles;
 
 /// Each costs several passes of the planner. In a larger cluster, only sites are examined.
@@ -46,7 +48,8 @@ pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) 
 
 /// Gathers what the state lacks. The result runs the planner many times, and so belongs on a blocking thread.
 pub(crate) async fn examiner(api: Api, state: Arc<State>) -> impl FnOnce() -> Outages + Send {
-    let (reports, names) = tokio::join!(gather(&api, &state), domains::resolve(&state));
+    let (reports, names) = tokio::join!(gather(&api, &state), domains::resolve(domains::all_names(&state)));
+    api.gaps().set_names(names.clone());
     move || {
         let (feed, mut all) = (&api.cluster.feed, examine(&state, &reports, &names, api.cluster.feed.now()));
         for outage in &mut all.outages {
@@ -55,6 +58,7 @@ pub(crate) async fn examiner(api: Api, state: Arc<State>) -> impl FnOnce() -> Ou
             let times = losses.chain(drills.map(|drill| &mut drill.at));
             times.filter(|at| **at > 0).for_each(|at| *at = feed.to_local_time(Timestamp(*at)));
         }
+        all.verdicts = verdict::all(&state, &all.outages, &names);
         all
     }
 }
@@ -70,8 +74,6 @@ async fn gather(api: &Api, state: &State) -> MachineReports {
 struct Failure<'a> {
     site: &'a SiteName,
     host: Option<&'a HostName>,
-    /// The apps that gaps may name.
-    concerns: &'a dyn Fn(&AppName) -> bool,
 }
 
 impl Failure<'_> {
@@ -100,30 +102,40 @@ fn machines<'a>(state: &'a State, reports: &'a MachineReports) -> BTreeSet<(&'a 
         .collect()
 }
 
+/// Without the verdicts.
 fn examine(state: &State, reports: &MachineReports, names: &Resolved, now: Timestamp) -> Outages {
     let machines = machines(state, reports);
-    let (mut outages, mut unchecked) = (Vec::new(), names.unchecked(state));
+    let (mut outages, mut unchecked) = (Vec::new(), domains::unchecked(state, names));
     let is_small = state.hosts_that_belong().count() <= MOST_HOSTS;
     unchecked
         .extend((!is_small).then(|| format!("single hosts are not examined, as there are more than {MOST_HOSTS}")));
-    for site in BTreeSet::from_iter(machines.iter().map(|(site, _)| *site)) {
-        let has_several = machines.iter().filter(|(other, _)| *other == site).count() > 1;
-        let hosts = state.hosts_that_belong().filter(|host| host.site == *site && is_small && has_several);
-        for host in [None].into_iter().chain(hosts.map(|host| Some(&host.name))) {
-            let failure = Failure { site, host, concerns: &|_| true };
-            let (is_down, mut gaps) =
-                (failure.has_happened(state, reports), gaps(state, reports, names, &failure, now));
-            if machines.len() == 1 {
-                advise_single_server(state, &mut gaps);
-            }
-            let [survived, failed_drill] = [state.last_survived(site), state.failed_drill(site)].map(|drill| {
-                let drill = drill.filter(|_| host.is_none())?;
-                Some(EndedDrill { operation: drill.id, at: drill.outcome.as_ref()?.at.0 })
-            });
-            outages.push(Outage { site: site.clone(), host: host.cloned(), is_down, gaps, survived, failed_drill });
+    for of_site in of_sites(state, reports, names, now) {
+        let site = of_site.site.clone();
+        outages.push(of_site);
+        let has_several = machines.iter().filter(|(other, _)| **other == site).count() > 1;
+        for host in state.hosts_that_belong().filter(|host| host.site == site && is_small && has_several) {
+            outages.push(outage(state, reports, names, &Failure { site: &site, host: Some(&host.name) }, now));
         }
     }
-    Outages { outages, unchecked }
+    if let ([only], 1) = (&mut outages[..], machines.len()) {
+        advise_single_server(state, &mut only.gaps);
+    }
+    Outages { outages, unchecked, verdicts: Vec::new() }
+}
+
+fn of_sites(state: &State, reports: &MachineReports, names: &Resolved, now: Timestamp) -> Vec<Outage> {
+    let sites = BTreeSet::from_iter(machines(state, reports).into_iter().map(|(site, _)| site));
+    sites.into_iter().map(|site| outage(state, reports, names, &Failure { site, host: None }, now)).collect()
+}
+
+fn outage(state: &State, reports: &MachineReports, names: &Resolved, failure: &Failure<'_>, now: Timestamp) -> Outage {
+    let Failure { site, host } = *failure;
+    let [survived, failed_drill] = [state.last_survived(site), state.failed_drill(site)].map(|drill| {
+        let drill = drill.filter(|_| host.is_none())?;
+        Some(EndedDrill { operation: drill.id, at: drill.outcome.as_ref()?.at.0 })
+    });
+    let (is_down, gaps) = (failure.has_happened(state, reports), gaps(state, reports, names, failure, now));
+    Outage { site: site.clone(), host: host.cloned(), is_down, gaps, survived, failed_drill }
 }
 
 fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Failure<'_>, now: Timestamp) -> Vec<Gap> {
@@ -141,10 +153,10 @@ fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Fai
                 "no balancer is left, so no request is answered".into(),
             )
         }),
-        _ => gaps.extend(names.gaps(state, failure)),
+        _ => gaps.extend(domains::gaps(state, reports, names, failure)),
     }
     let effects = outage::effects(state, &outage, now);
-    gaps.extend(effects.iter().filter(|(app, _)| (failure.concerns)(app)).map(|(app, effect)| {
+    gaps.extend(effects.iter().map(|(app, effect)| {
         let gap = apps::gap_of(state, app, effect, outage.has_quorum, failure, now);
         // A second servo would share the volume that these files become, and so their host.
         if reports.written.has(app) && gap.kind == GapKind::Servos {
@@ -157,7 +169,7 @@ fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Fai
             ..gap
         }
     }));
-    gaps.extend(reports.written.gaps(&outage.hosts, failure.concerns));
+    gaps.extend(reports.written.gaps(&outage.hosts));
     gaps.sort_by_key(|gap| Reverse(gap.severity));
     gaps
 }
@@ -180,6 +192,7 @@ fn gap(kind: GapKind, severity: Severity, subject: impl ToString, message: Strin
         severity,
         message,
         next_step: None,
+        loses_writes: false,
         loses_writes_since: None,
         remedy: None,
     }

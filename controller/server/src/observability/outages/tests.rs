@@ -1,7 +1,9 @@
+use expect_test::expect;
 use pontoon_core::{Command, Entry, KeyedCommand, command, level};
-use pontoon_model::IdempotencyKey;
+use pontoon_model::{AppName, HostFacts, IdempotencyKey, Incarnation, Link, RuntimeKind, Traffic};
 
 use super::*;
+use crate::apps::testing::{apply, cluster};
 use crate::fixture::parsed;
 use crate::machines::problems::controllers::tests::row;
 
@@ -24,7 +26,7 @@ fn state() -> State {
 fn of_a(controllers: Vec<Controller>, connected: &[&str], names: &Resolved) -> (Vec<String>, Vec<String>) {
     let balancers = connected.iter().map(ToString::to_string).collect();
     let reports = MachineReports { controllers, balancers, ..MachineReports::default() };
-    let Outages { mut outages, unchecked } = examine(&state(), &reports, names, Timestamp(1));
+    let Outages { mut outages, unchecked, .. } = examine(&state(), &reports, names, Timestamp(1));
     let text = |gap: Gap| format!("{}; {}", gap.message, gap.next_step.unwrap());
     (outages.remove(0).gaps.into_iter().map(text).collect(), unchecked)
 }
@@ -84,15 +86,120 @@ fn a_balancer_that_is_not_connected_does_not_count() {
     assert!(matches!(&gaps[..], [only] if only.starts_with("no balancer is left")), "{gaps:?}");
 }
 
+/// The app `shop` has this domain, and one servo in the site `x`. Its second host is in `a`.
+fn with_shop(domain: &str) -> (State, Timestamp) {
+    let (mut state, now) = cluster("@daily");
+    for to in level::OLDEST + 1..=level::NEWEST {
+        apply(&mut state, now, command::RaiseFeatureLevel { to });
+    }
+    for (name, last) in [("a", 1), ("b", 2)] {
+        let listen = parsed(format!("192.0.2.{last}:80"));
+        apply(&mut state, now, command::RegisterBalancer { name: parsed(name), site: parsed(name), listen });
+    }
+    let (capacity, incarnation) = (state.hosts().next().unwrap().capacity, Incarnation(1));
+    let (name, site, runtime) = (parsed("spare"), parsed("a"), RuntimeKind::Docker);
+    apply(&mut state, now, command::RegisterHost { name, site, incarnation, capacity, runtime });
+    apply(&mut state, now, command::AddDomain { app: parsed("shop"), domain: parsed(domain), near: [].into() });
+    (state, now)
+}
+
+fn all_well() -> MachineReports {
+    let balancers = ["a".to_owned(), "b".to_owned()].into();
+    MachineReports { controllers: voters("a b c"), balancers, ..MachineReports::default() }
+}
+
+/// To the addresses 192.0.2.N.
+fn leading(name: &str, lasts: &[u8]) -> Resolved {
+    Resolved([(name.to_owned(), lasts.iter().map(|last| [192, 0, 2, *last].into()).collect())].into())
+}
+
+/// The verdicts, and then the problems.
+fn said(state: &State, reports: &MachineReports, names: &Resolved, now: Timestamp) -> String {
+    let verdicts = verdict::all(state, &examine(state, reports, names, now).outages, names);
+    let verdicts = verdicts.iter().map(|one| format!("{}: {one}\n", one.survival));
+    let problems = problems::find(state, reports, names, now).unwrap();
+    verdicts.chain(problems.iter().map(|one| format!("{}: {one}\n", one.kind))).collect()
+}
+
 #[test]
-fn a_name_is_judged_only_by_addresses_that_are_known() {
-    let names = [("one", &[1][..]), ("both", &[1, 2]), ("other", &[2]), ("cdn", &[1, 9]), ("none", &[])];
-    let addresses = |lasts: &[u8]| lasts.iter().map(|last| [192, 0, 2, *last].into()).collect();
-    let names = Resolved(names.map(|(name, lasts)| (name.to_owned(), addresses(lasts))).into());
-    let (gaps, unchecked) = of_a(voters("a b c"), &["a", "b"], &names);
-    assert!(matches!(&gaps[..], [only] if only.starts_with("one leads") && only.contains("balancer b,")), "{gaps:?}");
+fn an_app_survives_only_if_its_name_is_known_to_lead_to_two_sites() {
+    let (state, now) = with_shop("shop.example");
+    let cases = [&[1, 2][..], &[1, 2, 9], &[1], &[1, 9], &[]];
+    expect![[r#"
+        survives: shop survives the loss of any site
+        survives: shop survives the loss of any site
+        fails: shop does not survive the loss of a: no visitor reaches shop.example, which leads only to balancers that are down; add `shop.example A 192.0.2.2` to its DNS. If your DNS or a proxy fails over by itself, run `pontoon http set shop own_failover=on` instead
+        name_has_one_site: if a fails, no visitor reaches shop.example, which leads only to balancers that are down; add `shop.example A 192.0.2.2` to its DNS. If your DNS or a proxy fails over by itself, run `pontoon http set shop own_failover=on` instead
+        uncertain: shop may not survive the loss of a site: shop.example leads to 192.0.2.9, which is not known as the address of a balancer; point that name to the balancers of two sites. If your DNS or a proxy fails over by itself, run `pontoon http set shop own_failover=on` instead
+        uncertain: shop may not survive the loss of a site: shop.example could not be resolved; point that name to the balancers of two sites. If your DNS or a proxy fails over by itself, run `pontoon http set shop own_failover=on` instead
+    "#]]
+        .assert_eq(&cases.map(|lasts| said(&state, &all_well(), &leading("shop.example", lasts), now)).concat());
+}
+
+#[test]
+fn an_address_whose_balancer_is_down_does_not_count() {
+    let (mut state, now) = with_shop("shop.example");
+    let listen = parsed("192.0.2.3:80");
+    apply(&mut state, now, command::RegisterBalancer { name: parsed("c"), site: parsed("c"), listen });
+    let said = said(&state, &all_well(), &leading("shop.example", &[1, 3]), now);
+    assert!(said.starts_with("fails: shop does not survive the loss of a:"), "{said}");
+}
+
+#[test]
+fn a_failover_of_the_users_own_is_taken_on_trust() {
+    let (mut state, now) = with_shop("shop.example");
+    assert_eq!(domains::all_names(&state), ["shop.example".to_owned()].into());
+    let traffic = Traffic { own_failover: true, ..Traffic::default() };
+    apply(&mut state, now, command::SetTraffic { app: parsed("shop"), traffic, after: None });
+    assert_eq!(domains::all_names(&state), [].into());
+    let said = said(&state, &all_well(), &leading("shop.example", &[1]), now);
+    assert_eq!(said, "survives: shop survives the loss of any site\n");
+}
+
+#[test]
+fn gaps_are_problems_only_with_three_sites_and_keep_their_state_while_a_controller_is_down() {
+    let (state, now) = with_shop("shop.example");
+    let count = |controllers| {
+        let reports = MachineReports { controllers, ..all_well() };
+        problems::find(&state, &reports, &leading("shop.example", &[1]), now).map(|all| all.len())
+    };
+    let mut one_is_down = voters("a b c");
+    one_is_down[2].reachable = false;
+    assert_eq!([voters("a b c"), voters("a a b"), one_is_down].map(count), [Some(1), Some(0), None]);
+}
+
+#[test]
+fn a_verdict_counts_an_app_that_the_caller_may_not_see_without_naming_it() {
+    let (mut state, now) = with_shop("shop.example");
+    apply(&mut state, now, command::CreateApp { name: parsed("ledger") });
+    for host in ["a", "spare"] {
+        let facts = HostFacts { privileged: true, ..HostFacts::default() };
+        apply(&mut state, now, command::DescribeHost { host: parsed(host), incarnation: Incarnation(1), facts });
+    }
+    let link =
+        Link { app: parsed("ledger"), process: None, variable: None, standby: false, read: false, read_only: false };
+    let set = [("books".to_owned(), link)].into();
+    apply(
+        &mut state,
+        now,
+        command::ChangeLinks { app: parsed("shop"), set, unset: Vec::new(), env: [].into(), stage: true },
+    );
+    let names = leading("shop.example", &[1, 2]);
+    let mut outages = of_sites(&state, &all_well(), &names, now);
+    let sentence = |outages: &[Outage], visible: &dyn Fn(&AppName) -> bool| {
+        verdict::Judge::new(&state, outages, &names, visible).verdict(&parsed("shop")).sentence
+    };
+    let loss =
+        |severity| Gap { loses_writes: true, ..gap(GapKind::Data, severity, "ledger", "ledger loses a second".into()) };
+    outages[0].gaps.push(loss(Severity::Warning));
     assert_eq!(
-        unchecked,
-        ["cdn leads to 192.0.2.9, which is not known as the address of a balancer", "none could not be resolved"]
+        sentence(&outages, &|_| true),
+        "shop survives the loss of any site, but without a, ledger loses a second"
+    );
+    outages[0].gaps = vec![loss(Critical)];
+    assert_eq!(sentence(&outages, &|_| true), "shop does not survive the loss of a: ledger loses a second");
+    assert_eq!(
+        sentence(&outages, &|app| app.as_str() == "shop"),
+        "shop does not survive the loss of a: an app of another project that it needs is down, and loses writes"
     );
 }

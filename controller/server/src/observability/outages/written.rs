@@ -17,7 +17,7 @@ use super::gap;
 pub(crate) struct WrittenFiles(BTreeMap<AppName, BTreeMap<HostName, BTreeSet<String>>>);
 
 impl WrittenFiles {
-    pub(super) fn of(state: &State, reports: &[ReportedUsage]) -> Self {
+    pub(crate) fn of(state: &State, reports: &[ReportedUsage]) -> Self {
         let mut found = Self::default();
         let written = crate::apps::unkept::written(state, reports);
         for (servo, place) in written.filter(|(servo, place)| !adoption::is_adopted(state, &servo.app, &place.path)) {
@@ -31,12 +31,12 @@ impl WrittenFiles {
         self.0.contains_key(app)
     }
 
-    pub(super) fn gaps(&self, failed: &BTreeSet<HostName>, concerns: &dyn Fn(&AppName) -> bool) -> Vec<Gap> {
+    pub(super) fn gaps(&self, failed: &BTreeSet<HostName>) -> Vec<Gap> {
         let of_app = |(app, hosts): (&AppName, &BTreeMap<HostName, BTreeSet<String>>)| {
             let paths = BTreeSet::from_iter(failed.iter().filter_map(|host| hosts.get(host)).flatten());
             (!paths.is_empty()).then(|| lost_files(app, &list_paths(paths)))
         };
-        self.0.iter().filter(|(app, _)| concerns(app)).filter_map(of_app).collect()
+        self.0.iter().filter_map(of_app).collect()
     }
 }
 
@@ -47,5 +47,10 @@ fn lost_files(app: &AppName, paths: &str) -> Gap {
          the finding {}PATH if they do not matter",
         adoption::FINDING
     );
-    Gap { next_step: Some(next_step), loses_writes_since: Some(0), ..gap(GapKind::Data, Critical, app, message) }
+    Gap {
+        next_step: Some(next_step),
+        loses_writes: true,
+        loses_writes_since: Some(0),
+        ..gap(GapKind::Data, Critical, app, message)
+    }
 }

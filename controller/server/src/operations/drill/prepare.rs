@@ -133,7 +133,7 @@ pub(super) fn drill(state: &State, prediction: &Outage) -> Drill {
         list.truncate(MOST_PROBES);
     }
     // All default names lead to the same addresses. The least affected app shows best what the DNS adds.
-    let visits = apps.last().and_then(|app| visits(state, prediction, app, pause(app)));
+    let visits = apps.last().and_then(|app| visits(state, app, pause(app)));
     let requests = apps.into_iter().map(|app| Probe::new(Probed::Requests(app.clone()), pause(app)));
     let commits = services.into_iter().map(|app| Probe::new(Probed::Commits(app.clone()), pause(app)));
     Drill {
@@ -145,16 +145,12 @@ pub(super) fn drill(state: &State, prediction: &Outage) -> Drill {
 }
 
 /// `None` for a name that is not in the DNS.
-fn visits(state: &State, prediction: &Outage, app: &AppName, pause_of_app: Duration) -> Option<Probe> {
+fn visits(state: &State, app: &AppName, pause_of_app: Duration) -> Option<Probe> {
     let name = default_host_of(state, app);
     if name.ends_with(".localhost") {
         return None;
     }
-    let wildcard = format!("*.{}", state.settings().base_domain);
-    let leads_only_to_site = prediction.gaps.iter().any(|gap| gap.kind == GapKind::Domain && gap.subject == wildcard);
-    let pause = if leads_only_to_site {
-        Drill::LONGEST + RESTART
-    } else if state.edge().zone().is_some_and(|zone| zone.answers_for(&name)) {
+    let pause = if state.edge().zone().is_some_and(|zone| zone.answers_for(&name)) {
         OWN_NAME_SERVERS
     } else {
         OTHER_NAME_SERVERS
