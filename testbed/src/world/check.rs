@@ -33,6 +33,7 @@ const EXPECTED: &[ProblemKind] = &[
     ProblemKind::WritesLost,
     ProblemKind::OlderVolumeReplaced,
     ProblemKind::AppServerErrors,
+    ProblemKind::SevereFinding,
     ProblemKind::AppSlow,
     ProblemKind::JobFailed,
     ProblemKind::SnapshotFailed,
