@@ -9,6 +9,7 @@ use pontoon_api::observability::outages::Gap;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::states::GapKind;
 use pontoon_core::State;
+use pontoon_core::state::host_names::default_host_of;
 use pontoon_model::{AppName, Balancer, ProcessName, Reach, WILDCARD_DNS, is_below_localhost};
 use tokio::net::lookup_host;
 use tokio::time::{Instant, timeout_at};
@@ -39,6 +40,15 @@ pub(super) fn names_of(state: &State, app: &AppName) -> BTreeSet<String> {
     }
     names.retain(|name| is_in_dns(name));
     names
+}
+
+/// One of [`names_of`] that can be looked up.
+pub(crate) fn name_to_visit(state: &State, app: &AppName) -> Option<String> {
+    let names = names_of(state, app);
+    if names.contains(&default_names(state)) {
+        return Some(default_host_of(state, app));
+    }
+    names.first().map(|name| name.replace('*', ANY))
 }
 
 pub(super) fn all_names(state: &State) -> BTreeSet<String> {

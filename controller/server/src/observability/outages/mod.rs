@@ -1,7 +1,7 @@
 //! `GET /v1/outages`: what would happen if each site or host failed now.
 
 pub(crate) mod apps;
-mod domains;
+pub(crate) mod domains;
 pub(crate) mod problems;
 pub(crate) mod project;
 mod remedies;

@@ -157,6 +157,19 @@ fn a_failover_of_the_users_own_is_taken_on_trust() {
 }
 
 #[test]
+fn a_drill_visits_only_a_name_that_the_verdict_examines() {
+    let (mut state, now) = with_shop("shop.example");
+    let (app, domain): (AppName, _) = (parsed("shop"), parsed("shop.example"));
+    apply(&mut state, now, command::ChangeSettings { base_domain: "apps.example".into() });
+    assert_eq!(domains::name_to_visit(&state, &app).as_deref(), Some("shop.example"));
+    apply(&mut state, now, command::RemoveDomain { app: app.clone(), domain });
+    assert_eq!(domains::name_to_visit(&state, &app).as_deref(), Some("shop.apps.example"));
+    let traffic = Traffic { own_failover: true, ..Traffic::default() };
+    apply(&mut state, now, command::SetTraffic { app: app.clone(), traffic, after: None });
+    assert_eq!(domains::name_to_visit(&state, &app), None);
+}
+
+#[test]
 fn gaps_are_problems_only_with_three_sites_and_keep_their_state_while_a_controller_is_down() {
     let (state, now) = with_shop("shop.example");
     let count = |controllers| {

@@ -7,13 +7,13 @@ use pontoon_api::observability::outages::{Gap, Outage};
 use pontoon_api::problems::{Problem, ProblemKind, Severity};
 use pontoon_api::states::GapKind;
 use pontoon_core::State;
-use pontoon_core::state::host_names::default_host_of;
 use pontoon_model::operations::Operation;
 use pontoon_model::operations::drill::{Drill, Probe, Probed};
 use pontoon_model::{Access, AppName, Engine, Member};
 
 use crate::machines::problems::drill::machines_of;
 use crate::observability::outages::apps::has_asynchronous_commits;
+use crate::observability::outages::domains::name_to_visit;
 
 /// The pauses that a prediction allows. Without a gap: a host counts as lost after 8 s. A database elects a primary after that. An app
 /// without a servo must start one on another host, which may have to fetch its bundle.
@@ -132,8 +132,8 @@ pub(super) fn drill(state: &State, prediction: &Outage) -> Drill {
         unprobed.extend((list.len() > MOST_PROBES).then(|| format!("{} more {what}", list.len() - MOST_PROBES)));
         list.truncate(MOST_PROBES);
     }
-    // All default names lead to the same addresses. The least affected app shows best what the DNS adds.
-    let visits = apps.last().and_then(|app| visits(state, app, pause(app)));
+    // The least affected app shows best what the DNS adds.
+    let visits = apps.iter().rev().find_map(|app| visits(state, app, pause(app)));
     let requests = apps.into_iter().map(|app| Probe::new(Probed::Requests(app.clone()), pause(app)));
     let commits = services.into_iter().map(|app| Probe::new(Probed::Commits(app.clone()), pause(app)));
     Drill {
@@ -144,12 +144,9 @@ pub(super) fn drill(state: &State, prediction: &Outage) -> Drill {
     }
 }
 
-/// `None` for a name that is not in the DNS.
+/// Only to a name that the prediction has examined.
 fn visits(state: &State, app: &AppName, pause_of_app: Duration) -> Option<Probe> {
-    let name = default_host_of(state, app);
-    if name.ends_with(".localhost") {
-        return None;
-    }
+    let name = name_to_visit(state, app)?;
     let pause = if state.edge().zone().is_some_and(|zone| zone.answers_for(&name)) {
         OWN_NAME_SERVERS
     } else {
