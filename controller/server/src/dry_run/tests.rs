@@ -122,12 +122,12 @@ async fn a_whole_project_is_tried_and_nothing_is_stored_also_before_an_upgrade_i
     assert_eq!((&refusals[..], &notes[..]), (&[][..], &[][..]));
     assert!(restarts.contains(&3) && restarts.contains(&11) && !restarts.contains(&8), "{restarts:?}");
     expect![[r#"
-        files does not survive the loss of any of its sites: without b, files is down until `pontoon volume failover --app files`, and loses the writes of up to 82 s; without a, 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
-        legacy does not survive the loss of any of its sites: without c, legacy is down and loses all its data, of which no copy is left; without a, 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
-        orders does not survive the loss of any of its sites: without c, orders takes no writes until members return; healthy members left: 2; without a, 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
-        pair does not survive the loss of any of its sites: without a, pair takes no writes until members return; healthy members left: 1; without b, pair takes no writes until members return; healthy members left: 1
-        queue does not survive the loss of any of its sites: without a, queue takes no writes until members return; healthy members left: 1; without c, queue takes no writes until members return; healthy members left: 1
-        web does not survive the loss of any of its sites: without c, orders takes no writes until members return; healthy members left: 2; without a, 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed"#]]
+        files does not survive the loss of any of its sites: if b fails, files is down until `pontoon volume failover --app files`, and loses the writes of up to 82 s; if a fails, 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
+        legacy does not survive the loss of any of its sites: if c fails, legacy is down and loses all its data, of which no copy is left; if a fails, 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
+        orders does not survive the loss of any of its sites: if c fails, orders takes no writes until members return; healthy members left: 2; if a fails, 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed
+        pair does not survive the loss of any of its sites: if a fails, pair takes no writes until members return; healthy members left: 1; if b fails, pair takes no writes until members return; healthy members left: 1
+        queue does not survive the loss of any of its sites: if a fails, queue takes no writes until members return; healthy members left: 1; if c fails, queue takes no writes until members return; healthy members left: 1
+        web does not survive the loss of any of its sites: if c fails, orders takes no writes until members return; healthy members left: 2; if a fails, 0 of 0 controllers are left, which is no quorum: nothing is restarted, failed over or changed"#]]
     .assert_eq(&site_loss.join("\n"));
     assert_eq!((&forecasts[1].refusals, &forecasts[1].restarts), (refusals, restarts));
 }

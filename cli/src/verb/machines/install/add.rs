@@ -298,6 +298,7 @@ async fn names_of_one_site(client: &Client) -> Vec<String> {
         }
     };
     let gaps = outages.iter().filter(|outage| outage.host.is_none()).flat_map(|outage| &outage.gaps);
-    let line = |gap: &Gap| Some(format!("\n{} leads to one site only: {}.", gap.subject, gap.next_step.as_ref()?));
+    let line =
+        |gap: &Gap| Some(format!("\nVisitors of {} depend on one site: {}.", gap.subject, gap.next_step.as_ref()?));
     gaps.filter(|gap| gap.kind == GapKind::Domain).filter_map(line).collect()
 }

@@ -207,12 +207,12 @@ fn a_verdict_counts_an_app_that_the_caller_may_not_see_without_naming_it() {
     outages[0].gaps.push(loss(Severity::Warning));
     assert_eq!(
         sentence(&outages, &|_| true),
-        "shop survives the loss of any site, but without a, ledger loses a second"
+        "shop survives the loss of any site, but if a fails, ledger loses a second"
     );
     outages[0].gaps = vec![loss(Critical)];
     assert_eq!(sentence(&outages, &|_| true), "shop does not survive the loss of a: ledger loses a second");
     assert_eq!(
         sentence(&outages, &|app| app.as_str() == "shop"),
-        "shop does not survive the loss of a: an app of another project that it needs is down, and loses writes"
+        "shop does not survive the loss of a: it links to an app of another project, which is down, and loses writes"
     );
 }

@@ -145,11 +145,11 @@ fn loss(gaps: &[SiteGap], has_data: bool) -> String {
 }
 
 fn reason(SiteGap { site, gap }: &SiteGap, with_site: bool) -> String {
-    if with_site { format!("without {site}, {}", gap.message) } else { gap.message.clone() }
+    if with_site { format!("if {site} fails, {}", gap.message) } else { gap.message.clone() }
 }
 
 fn described_without_name(gap: &Gap) -> String {
     let effect = if gap.severity == Critical { "is down" } else { "pauses" };
     let loss = if gap.loses_writes { ", and loses writes" } else { "" };
-    format!("an app of another project that it needs {effect}{loss}")
+    format!("it links to an app of another project, which {effect}{loss}")
 }
