@@ -19,8 +19,10 @@ const FEWEST_SITES: usize = 3;
 /// On a blocking thread of the runtime. Names that are new or old are looked up for a later call.
 pub(crate) fn renew(latest: &LatestGaps, state: &State, reports: &MachineReports, now: Timestamp) {
     latest.renew(|resolved| {
-        let names = domains::all_names(state);
-        if has_enough_sites(reports) && latest.wants_lookup(&names) {
+        if has_enough_sites(reports)
+            && let names = domains::all_names(state)
+            && latest.wants_lookup(&names)
+        {
             let latest = latest.clone();
             pontoon_kit::spawn(async move { latest.set_names(domains::resolve(names).await) });
         }
