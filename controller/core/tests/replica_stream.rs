@@ -94,6 +94,28 @@ fn the_old_host_is_never_told_to_release_its_answers_once_a_failover_has_begun()
 }
 
 #[test]
+fn only_the_files_of_the_last_failover_without_loss_are_kept() {
+    let mut world = in_sync(Failover::Auto);
+    let fail_over = |world: &mut World| {
+        lose(world, host(world).as_str());
+        start(world, use_replica(Takeover::Automatic)).unwrap();
+        finish(world).unwrap();
+    };
+    fail_over(&mut world);
+    world.silent.clear();
+    pass(&mut world, Duration::from_secs(15));
+    assert!(advance(&mut world));
+    update(&mut world, Streaming::Starting { id: ID }).unwrap();
+    report(&mut world, StreamEvent::CaughtUp).unwrap();
+    confirm(&mut world, true).unwrap();
+    fail_over(&mut world);
+
+    let (leftovers, now) = (copies(&world).leftovers, world.input().now);
+    let kept = leftovers.iter().map(|one| (one.location.place.to_string(), one.delete_at > Some(now)));
+    assert_eq!(Vec::from_iter(kept), [("a".to_owned(), false), ("c".to_owned(), true)]);
+}
+
+#[test]
 fn an_app_goes_on_alone_also_during_another_task_and_is_then_caught_up_at_once() {
     let mut world = in_sync(Failover::Auto);
     pass(&mut world, Replica::INTERVAL * 2);

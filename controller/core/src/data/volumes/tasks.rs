@@ -21,6 +21,8 @@ use crate::state::groups::is_at_home;
 
 /// How long the old host keeps volumes that have moved: long enough to notice that something is wrong.
 const KEPT_AFTER_MOVE: Duration = Duration::from_secs(24 * 3600);
+/// Ends the reason of the files that a failover without loss sets aside.
+const TOOK_OVER_WHOLE: &str = "took over, with every answered write to it";
 /// An upload that takes longer is given up.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(48 * 3600);
 /// Ended tasks that are remembered for each app.
@@ -459,7 +461,8 @@ impl State {
                     None if *how != Takeover::Planned && replica.is_lossless() => {
                         // The archive of WAL may have commits that nobody was told of.
                         self.begin_new_history(app);
-                        let why = format!("the replica on {} took over, with every answered write to it", replica.host);
+                        self.expire_earlier_failovers(app);
+                        let why = format!("the replica on {} {TOOK_OVER_WHOLE}", replica.host);
                         (&replica.host, why, Some(now.plus(KEPT_AFTER_MOVE)))
                     }
                     None => (&replica.host, format!("it moved to {}", replica.host), Some(now.plus(KEPT_AFTER_MOVE))),
@@ -537,6 +540,16 @@ impl State {
         self.change_task(app, |task| task.scratch.retain(|location| !used.contains(location)));
         self.end_volume_task(app, None);
         Ok(())
+    }
+
+    /// Otherwise a site that fails again and again would fill the disks with files that the app has too.
+    fn expire_earlier_failovers(&mut self, app: &AppName) {
+        let now = self.header.time;
+        self.change_copies(app, |copies| {
+            for earlier in copies.leftovers.iter_mut().filter(|one| one.why.ends_with(TOOK_OVER_WHOLE)) {
+                earlier.delete_at = earlier.delete_at.map(|at| at.min(now));
+            }
+        });
     }
 
     /// [`Volume::filled_at`] after a task that replaces the folder of `former`.
