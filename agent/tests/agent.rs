@@ -247,6 +247,20 @@ async fn a_crashed_servo_is_reported_and_started_again() {
 }
 
 #[tokio::test]
+async fn a_crash_is_reported_with_its_last_lines_although_they_come_after_the_backoff() {
+    let scene = Scene::new("21240-21249").await;
+    scene.controller.assign(vec![scene.servo(1)], vec![]);
+    scene.controller.until_servo(1, "ready").await;
+    scene.engine.delay_logs(std::time::Duration::from_secs(2));
+    scene.engine.crash(ServoId(1), 3);
+    scene.controller.until_servo(1, "exited").await;
+    assert_eq!(scene.controller.until_servo(1, "ready").await.restarts, 1);
+    let statuses = scene.controller.heard(|heard| Vec::from_iter(heard.reports.iter().map(|one| one.status.clone())));
+    let has_lines = |status: &ServoStatus| matches!(status, ServoStatus::Exited(exit) if !exit.last_lines.is_empty());
+    assert!(statuses.iter().any(has_lines), "{statuses:?}");
+}
+
+#[tokio::test]
 async fn an_exit_that_the_runtime_has_caused_is_told_from_a_crash() {
     use pontoon_agent::runtime::RuntimeEvent::{Changed, Disconnected, Stopping};
     use pontoon_model::Exit;

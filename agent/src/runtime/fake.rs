@@ -35,6 +35,7 @@ struct Inner {
     watchers: Vec<mpsc::Sender<RuntimeEvent>>,
     calls: Vec<String>,
     failing_stops: u32,
+    log_delay: Duration,
     storage: Option<PathBuf>,
     written: BTreeMap<ServoId, MemoryBytes>,
     endpoints: watch::Sender<Arc<[Endpoint]>>,
@@ -88,6 +89,11 @@ impl FakeRuntime {
     /// Makes the next stops fail at once, as they do while Docker is down.
     pub fn fail_stops(&self, count: u32) {
         self.inner().failing_stops = count;
+    }
+
+    /// Makes the output of servos come late, as it does from a busy Docker.
+    pub fn delay_logs(&self, delay: Duration) {
+        self.inner().log_delay = delay;
     }
 
     /// The same servos, on a host that has another address now.
@@ -268,7 +274,14 @@ impl Runtime for FakeRuntime {
             true => Ok(LogLine { at: None, stderr: false, text: format!("output of {servo}") }),
             false => Err(RuntimeError::NoLog(servo)),
         };
-        stream::iter([line]).boxed()
+        let delay = self.inner().log_delay;
+        let late = async move {
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
+            line
+        };
+        stream::once(late).boxed()
     }
 
     fn storage(&self) -> BoxFuture<'_, Vec<PathBuf>> {

@@ -9,8 +9,8 @@ use super::Runtime;
 
 /// How far before its last lines the cause of an exit is looked for.
 const SEARCHED_LINES: u32 = 200;
-/// How long a report may wait for the last lines of output.
-const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a report may wait for the last lines of output. Docker on a busy host can take more than a second.
+const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The last lines of a servo's output; empty if they cannot be read in time.
 pub(crate) async fn last_lines(runtime: &dyn Runtime, servo: ServoId) -> Vec<String> {

@@ -41,6 +41,8 @@ use track::{Phase, Track};
 const NOTES: usize = 256;
 /// Interval at which all servos are listed, as events of the runtime may be lost.
 const AUDIT: Duration = Duration::from_secs(10);
+/// Before a restart replaces the report of an exit, so that the session has sent that.
+const EXIT_SHOWN: Duration = Duration::from_millis(500);
 /// Timeout of the health check of a servo that was found running after a start. It runs before the first report, so
 /// that a healthy servo never leaves the routes.
 const ADOPT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -472,10 +474,12 @@ impl Reconciler {
                 }
             }
             Note::ExitDetails { servo, attempt, exit } => {
-                if let Some(track) = self.tracks.get_mut(&servo)
-                    && track.attempt == attempt
-                    && matches!(track.phase, Phase::Ended { .. })
+                let Some(track) = self.tracks.get_mut(&servo) else { return };
+                track.awaits_last_lines = false;
+                if track.attempt == attempt
+                    && let Phase::Ended { retry_at } = &mut track.phase
                 {
+                    *retry_at = now().plus(EXIT_SHOWN).max(*retry_at);
                     tracing::info!(%servo, reason = exit.reason, "servo exited");
                     track.report.status = ServoStatus::exited(exit);
                 }

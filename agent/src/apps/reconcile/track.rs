@@ -24,6 +24,8 @@ pub(super) struct Track {
     pub(super) has_exited: bool,
     /// The runtime has signalled it or has gone away, and no list has shown it as running since.
     pub(super) is_interrupted: bool,
+    /// It has ended, and its last lines are being read. A restart waits for them, or they would never be reported.
+    pub(super) awaits_last_lines: bool,
     pub(super) running_since: Timestamp,
     pub(super) report: ServoReport,
     /// Stops the health checks when dropped.
@@ -70,6 +72,7 @@ impl Track {
             has_completed: false,
             has_exited: false,
             is_interrupted: false,
+            awaits_last_lines: false,
             running_since: Timestamp(0),
             report,
             probe: None,
@@ -86,6 +89,7 @@ impl Track {
             Phase::Busy => State::Busy,
             Phase::Running => State::Running,
             Phase::Ended { .. } if self.has_completed => State::Spent,
+            Phase::Ended { .. } if self.awaits_last_lines => State::Ended { retry_at: Timestamp(u64::MAX) },
             Phase::Ended { retry_at } => State::Ended { retry_at },
             Phase::Failed { retry_at } => State::Failed { retry_at },
             Phase::Spent => State::Spent,
@@ -97,6 +101,7 @@ impl Track {
     /// When the reconciler must act on this servo without an event.
     pub(super) fn wake_at(&self) -> Option<Timestamp> {
         match self.phase {
+            Phase::Ended { .. } if self.awaits_last_lines => None,
             Phase::Ended { retry_at } | Phase::Failed { retry_at } => Some(retry_at),
             _ => None,
         }

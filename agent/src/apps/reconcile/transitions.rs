@@ -278,6 +278,7 @@ impl Reconciler {
             track.report.status = ServoStatus::exited(exit.clone());
         }
         let attempt = track.attempt;
+        track.awaits_last_lines = true;
         if track.has_completed {
             // So that it does not run again after a restart of the agent.
             self.journal(|memory| memory.begun.extend([(servo, Some(exit.clone()))]));
