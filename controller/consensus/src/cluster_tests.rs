@@ -1,7 +1,8 @@
 //! Three controllers in this process: real gRPC with mTLS on loopback, and real logs on disk.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -208,10 +209,19 @@ impl Node {
         let stopped = stop.clone().cancelled_owned();
         let router = rpc::server(pontoon_enrol::needs).add_service(service).add_service(peers);
         let serving = pontoon_kit::spawn(async move {
+            let mut sockets = Vec::new();
+            let incoming = tls::incoming(listener, credentials).inspect(|accepted| {
+                let copy = |stream: &tls::Stream| stream.socket().as_fd().try_clone_to_owned().unwrap();
+                sockets.extend(accepted.as_ref().map(copy).map(std::net::TcpStream::from));
+            });
             // Do not wait for open streams: those of the other controllers never end by themselves.
             tokio::select! {
-                served = router.serve_with_incoming(tls::incoming(listener, credentials)) => served.unwrap(),
+                served = router.serve_with_incoming(incoming) => served.unwrap(),
                 () = stopped => {}
+            }
+            // As the end of a process would. Their tasks outlive the server, and would answer for a restarted one.
+            for socket in sockets {
+                let _ = socket.shutdown(Shutdown::Both);
             }
         });
         Self { consensus, serving, stop }
