@@ -28,4 +28,6 @@ mount --bind /run/boot_id /proc/sys/kernel/random/boot_id
 group=$(sed -n 's/^[0-9]*:memory://p' /proc/self/cgroup)
 mkdir -p /etc/docker
 [ -z "$group" ] || printf '{"cgroup-parent": "%s/inner"}\n' "$group" >/etc/docker/daemon.json
+# systemd does that on a real machine, and leaves it out in a container. The mirrors of volumes need it.
+mount --make-rshared /
 exec /sbin/init
