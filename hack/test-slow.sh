@@ -16,10 +16,10 @@ readonly -a slices=(
     'scenarios::two_servers_and_a_home_3 servers::install'
     'scenarios::three_sites_1 servers::package'
     'scenarios::three_sites_2 servers::upkeep'
-    'scenarios::three_sites_3'
+    'scenarios::three_sites_3 scenarios::second_copies'
     'scenarios::three_sites_4 backups'
     'released::from_1_1 released::backups released::everyday findings git_sync'
-    'torture::seeds names nat point_in_time'
+    'servers::readme torture::seeds names nat point_in_time'
     'disaster replication compose services volumes'
     'older_disks acme deploying failures joining links'
 )

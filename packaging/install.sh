@@ -5,6 +5,7 @@
 #                                   against its SHA256SUMS, and that file against SHA256, or else against its signature
 #        install.sh -               the Debian package or the archive on standard input
 #        install.sh --docker        only Docker, from the distribution's packages
+#        install.sh --updates       only turns on the distribution's security updates, unless they are configured
 #
 # The copy in a release sets PONTOON_RELEASE_URL, PONTOON_RELEASE_KEY (minisign's public key) and PONTOON_RELEASE_VERSION (the oldest
 # that it installs). Without a key no signature is checked, and an http:// URL needs SHA256.
@@ -46,6 +47,24 @@ install_docker() {
     apt_install "$@"
     # Debian 13 only recommends it.
     has docker || apt_install docker-cli
+}
+
+# Prints what it has done.
+turn_on_updates() {
+    has apt-get || die "this system has no apt"
+    period=$(apt-config dump --format '%v' APT::Periodic::Unattended-Upgrade)
+    if [ -z "$period" ] && ! has unattended-upgrade; then
+        update_lists
+        # Its package writes the setting.
+        apt_install unattended-upgrades
+        [ "$(apt-config dump --format '%v' APT::Periodic::Unattended-Upgrade)" = 1 ] ||
+            die "unattended-upgrades is installed, but off"
+        echo "security updates are now installed daily"
+    elif [ "${period:-0}" = 0 ] || ! has unattended-upgrade; then
+        echo "warning: automatic security updates are off in its own configuration, which stays as it is"
+    else
+        echo "security updates are on already"
+    fi
 }
 
 readonly helpers='ca-certificates debootstrap git iproute2'
@@ -156,7 +175,7 @@ install_release() { # URL SHA256
 main() {
     [ $# -gt 0 ] || set -- "${PONTOON_RELEASE_URL:-}"
     case $1 in
-    - | --docker | http://?* | https://?*) ;;
+    - | --docker | --updates | http://?* | https://?*) ;;
     *) echo "usage: install.sh URL [SHA256]" >&2 && exit 2 ;;
     esac
     [ -d /run/systemd/system ] || die "Pontoon's roles need Linux with systemd"
@@ -168,6 +187,7 @@ main() {
     chmod 755 "$work"
     case $1 in
     --docker) install_docker; return ;;
+    --updates) turn_on_updates; return ;;
     -) install_input ;;
     *) install_release "$1" "${2:-}" ;;
     esac

@@ -40,7 +40,7 @@ pub(crate) fn agrees(question: &str) -> anyhow::Result<bool> {
     Ok(matches!(ask(&format!("{question} [y/N] "))?.to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 
-fn ask(prompt: &str) -> anyhow::Result<String> {
+pub(crate) fn ask(prompt: &str) -> anyhow::Result<String> {
     output::prompt(prompt)?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).context("cannot read the answer")?;

@@ -35,6 +35,7 @@ mod release_ref;
 pub mod role;
 mod runtime;
 mod scale;
+mod second_copies;
 mod session;
 mod shell;
 mod silent;

@@ -183,6 +183,10 @@ pub fn dns_records(all: &[DnsRecord]) -> String {
     table(["NAME", "TYPE", "VALUE"], all.iter().map(|one| [one.name.clone(), one.kind.to_string(), one.value.clone()]))
 }
 
+pub(crate) fn utc(time: pontoon_model::Timestamp) -> String {
+    pontoon_kit::clock::rfc3339(time.0 / 1000)
+}
+
 #[cfg(test)]
 mod tests {
     use expect_test::expect;

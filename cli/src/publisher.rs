@@ -1,12 +1,13 @@
 //! The releases of Pontoon: where they are, who signs them, and what the newest one has. The signature vouches for the file SHA256SUMS,
 //! and that for all others.
 
-use std::env;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use minisign_verify::{PublicKey, Signature};
 use pontoon_api::Upgrade;
+pub(crate) use pontoon_kit::release::url;
+use pontoon_kit::release::{LONGEST_LIST, entries, setting, version_in};
 use pontoon_model::Digest;
 use semver::Version;
 
@@ -17,24 +18,13 @@ use crate::error::Usage;
 const SILENCE: Duration = Duration::from_secs(60);
 /// Of a whole file; enough for a package at 20 kB/s.
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// In bytes, of SHA256SUMS and of its signature.
-const LONGEST_LIST: usize = 64 * 1024;
 /// In bytes; several times a package.
 const LONGEST_FILE: usize = 256 * 1024 * 1024;
-
-pub(crate) fn url() -> Option<String> {
-    setting("PONTOON_RELEASE_URL", option_env!("PONTOON_RELEASE_URL"))
-}
 
 /// A public key of minisign. The one that the cluster was installed with counts before this client's.
 pub(crate) fn key(cluster: Option<&Upgrade>) -> Option<String> {
     let own = setting("PONTOON_RELEASE_KEY", option_env!("PONTOON_RELEASE_KEY"));
     cluster.and_then(|cluster| cluster.release_key.clone()).or(own)
-}
-
-/// `make release` compiles it in; the same variable overrides it.
-fn setting(name: &str, compiled: Option<&str>) -> Option<String> {
-    env::var(name).ok().or(compiled.map(str::to_owned)).filter(|value| !value.is_empty())
 }
 
 /// Of the connected machines, without their commits; `None` for one that does not tell.
@@ -81,15 +71,6 @@ impl Signed {
         );
         Ok(bytes)
     }
-}
-
-/// The digests and names of SHA256SUMS.
-fn entries(sums: &str) -> impl Iterator<Item = (&str, &str)> {
-    sums.lines().filter_map(|line| line.split_once("  "))
-}
-
-fn version_in(sums: &str) -> Option<Version> {
-    entries(sums).find_map(|(_, name)| name.strip_prefix("pontoon_")?.rsplit_once('-')?.0.parse().ok())
 }
 
 struct Server {

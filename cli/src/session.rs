@@ -57,7 +57,6 @@ impl Session {
     }
 
     /// Uses an existing client; nothing is saved to the context file.
-    #[cfg(feature = "server")]
     pub fn with_client(client: Client, format: Format) -> Self {
         Self { client, format, stored: None }
     }

@@ -127,6 +127,10 @@ impl Cluster {
             _servo_ports: servo_ports,
         };
         cluster.until_whole().and_then(|()| cluster.until_newest_level()).inspect_err(|_| cluster.print_logs())?;
+        // These tests are about what their own commands do. Those of second copies need a lab.
+        if options.runtime == "docker" && cluster.json(&["status"])?["feature_level"].as_u64() >= Some(8) {
+            cluster.json(&["protect", "--cluster", "--off", "--yes"])?;
+        }
         Ok(cluster)
     }
 

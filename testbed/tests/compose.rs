@@ -79,11 +79,8 @@ fn the_apps_of_a_compose_file_find_each_other_and_keep_their_data() -> Result<()
     ensure!(project["services"][1]["name"] == "once" && project["services"][1]["completed"] == true, "{project}");
     cluster.until_serves("home-site.localhost", "hello green afloat secret seeded")?;
     ensure!(cluster.get(0, "home-file-store.localhost", "/note")?.0 == 503, "a service without ports is private");
-    for name in ["home", "home-site"] {
-        let verdict = cluster.run(&["protect", name, "--yes"])?;
-        let says_why = verdict.stdout.starts_with("home does not survive") && verdict.stdout.contains("x-pontoon");
-        ensure!(verdict.code == 1 && says_why, "{verdict:?}");
-    }
+    let verdicts = cluster.run(&["status", "--sites"])?.ok()?;
+    ensure!(verdicts.contains("\nhome does not survive") && verdicts.contains("`pontoon protect home`"), "{verdicts}");
 
     cluster.run(&["exec", "--app", "home-file-store", "printf written >/srv/note"])?.ok()?;
     cluster.run(&["restart", "--app", "home-file-store"])?.ok()?;

@@ -292,18 +292,41 @@ fn a_promoted_preview_gets_the_files_of_the_live_servo() -> Result<()> {
 }
 
 #[test]
+fn uploads_of_several_servos_are_a_problem_since_nothing_adopts_them() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[("photos/shipped", "shipped")])? else { return Ok(()) };
+    shop.0.run(&["scale", "2", "--app", "shop"])?.ok()?;
+    shop.0.run(&["protect", "--cluster"])?.ok()?;
+    shop.get("/do/upload/first")?;
+    let gap = "fails, shop loses the files that it has written to /app/photos";
+    shop.0.until_problem(gap)?;
+    let listed = shop.0.run(&["app", "list"])?;
+    ensure!(listed.stderr.contains(gap), "{listed:?}");
+    shop.0.run(&["protect", "shop", "--yes"])?.failed(1).map(drop)
+}
+
+#[test]
+fn uploads_get_a_volume_and_a_replica_from_protect() -> Result<()> {
+    let Some(shop) = Shop::deploy(&[("photos/shipped", "shipped")])? else { return Ok(()) };
+    shop.until_found("")?;
+    shop.get("/do/upload/first")?;
+    shop.until_found("no_volume:/app/photos")?;
+    let protected = shop.0.run(&["protect", "shop", "--yes"])?;
+    ensure!(protected.stderr.contains("shop gets a volume for its files, with a replica"), "{protected:?}");
+    ensure!(protected.stdout.contains("loses no answered write to its volumes"), "{protected:?}");
+    ensure!(shop.get("/photos/2027/first")? == "first" && shop.get("/photos/shipped")? == "shipped");
+    shop.0.run(&["protect", "shop", "--off", "--yes"])?.ok()?;
+    ensure!(shop.0.json(&["volume", "show", "--app", "shop"])?["replica"].is_null());
+    shop.get("/do/upload/second").map(drop)
+}
+
+#[test]
 fn files_outside_volumes_are_a_gap_and_a_second_servo_shares_them() -> Result<()> {
     let Some(shop) = Shop::deploy(&[("photos/shipped", "shipped")])? else { return Ok(()) };
     shop.until_found("")?;
     shop.get("/do/upload/first")?;
     shop.until_found("no_volume:/app/photos")?;
-    let verdict = shop.0.run(&["protect", "shop", "--yes"])?;
-    ensure!(verdict.stdout.contains("shop loses the files that it has written to /app/photos"), "{}", verdict.stdout);
-    verdict.failed(1)?;
-    let gap = "fails, shop loses the files that it has written to /app/photos";
-    shop.0.until_problem(gap)?;
-    let listed = shop.0.run(&["app", "list"])?;
-    ensure!(listed.stderr.contains(gap), "{listed:?}");
+    let verdicts = shop.0.run(&["status", "--sites"])?.ok()?;
+    ensure!(verdicts.contains("shop loses the files that it has written to /app/photos"), "{verdicts}");
 
     let scaled = shop.0.run(&["scale", "2", "--app", "shop"])?;
     ensure!(scaled.stderr.contains("shop keeps /app/photos in the volume app-photos"), "{}", scaled.stderr);

@@ -6,8 +6,8 @@ use std::str::FromStr;
 use anyhow::{Context, Result, bail};
 use pontoon_testbed::lab::images::Engine;
 use pontoon_testbed::lab::{Bucket, Pace, Site};
-use pontoon_testbed::skip;
-use pontoon_testbed::world::{Scenario, Settings, run_scenarios};
+use pontoon_testbed::world::{Scenario, Settings, World, run_scenarios};
+use pontoon_testbed::{scenarios, skip};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -35,6 +35,20 @@ const THREE_SITES: Cluster = Cluster {
     scenarios: &[replication::IN_THREE_SITES, replica::IN_THREE_SITES],
     shape: |usual| usual,
 };
+const UNASKED: Cluster = Cluster {
+    name: "unasked",
+    scenarios: &[scenarios![each_site_loses_power_and_every_verdict_was_true]],
+    shape: |usual| Settings { second_copies: true, replicas: 2, ..usual },
+};
+
+fn each_site_loses_power_and_every_verdict_was_true(world: &World) -> Result<()> {
+    Site::THREE.into_iter().try_for_each(|site| world.check_verdicts_without(site))
+}
+
+#[test]
+fn second_copies() -> Result<()> {
+    UNASKED.run_part(1, 1)
+}
 
 #[test]
 fn one_server() -> Result<()> {
@@ -97,7 +111,8 @@ impl Cluster {
 
     /// Leaves out those of other clusters.
     fn named(&self, names: &str) -> Result<Vec<Scenario>> {
-        let all = [ONE_SERVER, WITH_A_HOME, THREE_SITES].into_iter().flat_map(|cluster| cluster.scenarios.concat());
+        let all =
+            [ONE_SERVER, WITH_A_HOME, THREE_SITES, UNASKED].into_iter().flat_map(|cluster| cluster.scenarios.concat());
         let all = Vec::from_iter(all.map(|scenario| scenario.name));
         if let Some(unknown) = names.split(',').find(|name| !all.contains(name)) {
             bail!("there is no scenario {unknown:?}; choose from {all:#?}");
@@ -120,6 +135,7 @@ pub fn settings(folder: &str) -> Option<Settings> {
         ledger_moves: false,
         more_databases: false,
         real_apps: false,
+        second_copies: false,
         released: None,
         seed: 0,
         folder,

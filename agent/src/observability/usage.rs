@@ -82,6 +82,7 @@ impl Meter {
             disk_free,
             disk_total,
             pressure: pressure(),
+            needs_reboot: needs_reboot(),
             volumes: self.volumes.borrow().clone(),
             lag: self.lag.borrow().clone(),
             tag_checks: self.tag_checks.borrow().clone(),
@@ -132,6 +133,12 @@ fn servos(before: &Counters, now: &Counters) -> Vec<ServoUsage> {
         })
     };
     now.servos.values().filter_map(used).collect()
+}
+
+/// Debian's and Ubuntu's packages leave this file. The machine of `pontoon dev` is not ours to reboot.
+fn needs_reboot() -> bool {
+    let is_service = || fs::read_to_string("/proc/self/cgroup").is_ok_and(|group| group.contains("pontoon-agent"));
+    fs::exists("/run/reboot-required").unwrap_or(false) && is_service()
 }
 
 fn pressure() -> Option<Pressure> {

@@ -18,7 +18,7 @@ const WAYS: [Way; 2] = [Way::Plain, Way::Confirmed];
 
 pub fn failover() -> Result<()> {
     Queue::run(Options::measured(), &WAYS, |queue| {
-        queue.lab.protect(Queue::NAME)?;
+        queue.lab.ok(&["db", "replicas", Queue::NAME, "2", "--stream"])?;
         measure("valkey", &queue.lab.machines, &queue.producers, || {
             // The worst case: the controllers must elect a leader first.
             let primary = queue.until_healthy()?.primary()?;

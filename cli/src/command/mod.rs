@@ -22,7 +22,8 @@ use crate::verb::{access, apps, builds, data, machines, mcp, observability, proj
 
 /// Below the help of `pontoon` itself: how to get a cluster.
 #[cfg(feature = "server")]
-const FIRST_STEP: &str = "To start, run `pontoon dev`: it runs a whole cluster on this machine, in one process.";
+const FIRST_STEP: &str = "To start, set up a server with `pontoon machine add root@HOST --site NAME`, or try it on \
+                          this machine with `pontoon dev`.";
 /// Below the help of `pontoon` itself: how to get a cluster.
 #[cfg(not(feature = "server"))]
 const FIRST_STEP: &str = "This binary is only the client. To start, create a cluster with `pontoon machine add`, or \
@@ -32,7 +33,7 @@ const FIRST_STEP: &str = "This binary is only the client. To start, create a clu
 static VERSION_TEXT: LazyLock<String> =
     LazyLock::new(|| commit().map_or_else(|| VERSION.to_owned(), |commit| format!("{VERSION} ({commit})")));
 
-/// Run applications on your own machines
+/// Run apps and databases on your own machines. With three, you can lose a site and lose nothing
 #[derive(Debug, Parser)]
 #[command(name = "pontoon", version = VERSION_TEXT.as_str(), max_term_width = 100)]
 #[command(help_template = help::short(), after_help = FIRST_STEP)]

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
+use pontoon_api::data::protection::{SecondCopies, SetSecondCopies};
 use pontoon_api::states::HostState;
 use pontoon_api::{App, Host, Status, call};
 use pontoon_model::AppName;
@@ -69,6 +70,10 @@ async fn check(client: &Client, files: &ClusterFiles) -> Result<Result<Cluster, 
         if !registered(name) || !accepts(*listen).await {
             return Ok(Err(name.clone()));
         }
+    }
+    // All its sites share one disk.
+    if status.feature_level >= SecondCopies::LEVEL && client.send(call::show_second_copies()).await?.enabled {
+        client.send(call::set_second_copies(&SetSecondCopies { enabled: false })).await?;
     }
     let apps = client.send(call::list_apps()).await?;
     Ok(Ok(Cluster { status, hosts, apps, starting: Vec::new() }))

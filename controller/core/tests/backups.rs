@@ -59,7 +59,9 @@ fn a_restored_cluster_deletes_nothing_of_its_predecessor_until_it_takes_over() {
 #[test]
 fn volumes_go_to_a_new_target_every_hour_and_to_an_earlier_one_as_before() {
     let every = |world: &World| schedule(&world.state, &"shop".parse().unwrap()).every_secs;
-    let mut world = World::with_apps();
+    assert_eq!(every(&World::with_apps()), 3_600, "from level 8 on, also without a target");
+    let mut world = World::new();
+    (2..8).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
     assert_eq!(every(&world), 86_400);
     set_target(&mut world);
     assert_eq!(every(&world), 3_600);

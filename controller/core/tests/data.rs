@@ -162,6 +162,7 @@ fn an_ordinary_app_cannot_be_deployed_onto_a_service() {
 fn after_a_failed_move_the_app_runs_again_on_its_drained_host() {
     let mut world = world();
     let before = volume(&world);
+    snapshot(&mut world, None).unwrap();
     world.apply(DrainHost { host: name("a"), drain: true }).unwrap();
     start(&mut world, VolumeAction::Move { to: None }).unwrap();
     step(&mut world, TaskStep::Halt).unwrap();
@@ -292,7 +293,7 @@ fn the_database_of_an_image_is_dumped_once_a_day_and_on_request() {
 #[test]
 fn snapshots_follow_their_schedule_go_to_another_site_and_keep_a_good_one() {
     let mut world = world();
-    assert_eq!((due(&world, 4), due(&world, 5)), (None, Some(VolumeAction::Snapshot)));
+    assert_eq!((due(&world, 0), due(&world, 1)), (None, Some(VolumeAction::Snapshot)));
     assert_eq!(
         volumes::snapshot_place(&world.state, world.state.volumes_of(&name("db")).unwrap()),
         Place::Host(name("c"))
@@ -305,6 +306,24 @@ fn snapshots_follow_their_schedule_go_to_another_site_and_keep_a_good_one() {
     }
     assert_eq!(copies(&world).snapshots.iter().map(|snapshot| snapshot.number).collect::<Vec<_>>(), [2, 4, 5]);
     assert_eq!((due(&world, 23 * 60), due(&world, 24 * 60)), (None, Some(VolumeAction::Snapshot)));
+}
+
+#[test]
+fn hourly_dumps_still_reach_back_a_week() {
+    let mut world = world();
+    let mut settings = world.state.live_release(&name("db")).unwrap().settings.clone();
+    settings.snapshots = None;
+    world.build_with(&name("db"), HealthCheck::default(), settings).unwrap();
+    world.converge();
+    for _ in 0..10 * 24 {
+        world.tick(Duration::from_hours(1));
+        assert_eq!(due(&world, 0), Some(VolumeAction::Snapshot));
+        let scheduled = StartVolumeTask { scheduled: true, ..StartVolumeTask::new(name("db"), VolumeAction::Snapshot) };
+        world.apply(scheduled).unwrap();
+        store_snapshot(&mut world, None).unwrap();
+    }
+    let ages = Vec::from_iter(copies(&world).snapshots.iter().map(|one| world.now.since(one.at).as_secs() / 3600));
+    assert!(ages.len() <= 15 && ages[0] >= 6 * 24 && ages.ends_with(&[3, 2, 1, 0]), "{ages:?}");
 }
 
 #[test]

@@ -533,6 +533,9 @@ pub(crate) fn commands() -> Vec<Command> {
         SetImageUpdates { app: name("shop"), is_automatic: true }.into(),
         store_settings().into(),
         NoteCollations { app: name("db"), have_changed: true }.into(),
+        SetSecondCopies { of: ProtectionScope::Project(name("team")), is_on: true }.into(),
+        NoteSites { sites: sites() }.into(),
+        Protect { owner: name("shop") }.into(),
     ]
 }
 
@@ -666,6 +669,33 @@ fn rows_of_adoption(text: &mut Samples, deployment: &Deployment) {
     for step in [TaskStep::Found(written()), TaskStep::AddVolumes, TaskStep::Adopted(written())] {
         row(text, "AdvanceVolumeTask.adoption", &AdvanceVolumeTask { app: name("web"), attempt: 7, step });
     }
+}
+
+fn sites() -> Sites {
+    Sites { failover: Some(Failover::Auto), round_trips: [(name("east"), [(name("west"), 12)].into())].into() }
+}
+
+fn rows_of_second_copies(text: &mut Samples) {
+    let at = Timestamp(5);
+    row(text, "App.second_copies", &App { second_copies: Some(false), ..App::new(name("web"), at) });
+    row(text, "Project.second_copies", &Project { second_copies: Some(false), ..Project::new(name("team"), at) });
+    for of in [ProtectionScope::Cluster, ProtectionScope::App(name("web"))] {
+        row(text, "SetSecondCopies.of", &SetSecondCopies { of, is_on: false });
+    }
+    let mut copies = Copies { has_default_mirror: true, ..copies(at) };
+    copies.ended[0].action = VolumeAction::Mirror;
+    row(text, "CopiesRow.has_default_mirror", &CopiesRow { app: name("web"), copies });
+    row(text, "TaskStep::Mirrored", &AdvanceVolumeTask { app: name("web"), attempt: 7, step: TaskStep::Mirrored });
+    let returns_to = Some(MemberId(2));
+    row(text, "ReplicationRow.is_default", &ReplicationRow { is_default: true, returns_to, ..replication(at) });
+    let mut store = store_settings();
+    store.deploy.iter_mut().for_each(|deploy| deploy.settings.declines_replica = true);
+    row(text, "ReleaseSettings.declines_replica", &store);
+    let (project, (services, variables, local_variables, template, near)) = (name("team"), Default::default());
+    let copies = CopySettings { declines_replica: true, ..CopySettings::default() };
+    let deploy =
+        DeployProject { project, is_group: true, services, variables, local_variables, copies, template, near };
+    row(text, "CopySettings.declines_replica", &deploy);
 }
 
 fn rows_of_streams(text: &mut Samples) {
@@ -836,7 +866,11 @@ fn project() -> Project {
         started_at: Timestamp(9),
         steps: ('a'..).map(String::from).zip(steps).collect(),
         links: [("db".into(), link())].into(),
-        copies: CopySettings { replica: Some(Failover::Auto), snapshots: Some(SnapshotSchedule::default()) },
+        copies: CopySettings {
+            replica: Some(Failover::Auto),
+            snapshots: Some(SnapshotSchedule::default()),
+            ..Default::default()
+        },
     };
     Project {
         services: [(
@@ -1051,6 +1085,8 @@ fn replication(at: Timestamp) -> ReplicationRow {
         members: (1..).map(MemberId).zip(standings.map(member)).collect(),
         last_member: MemberId(3),
         layout: Layout::Three,
+        is_default: false,
+        returns_to: None,
     }
 }
 
@@ -1955,6 +1991,7 @@ fn golden_bytes_of_every_row() {
         (["A".into()].into(), Quota { apps: Some(1), ..Quota::default() }, [name("db")].into());
     row(&mut text, "Project.quota", &Project { shared, quota, former_apps, ..Project::new(name("team"), at) });
     row(&mut text, "Operation", &operation());
+    rows_of_second_copies(&mut text);
     rows_of_streams(&mut text);
     expect_file!["golden/rows.txt"].assert_eq(&text.lowest);
     expect_file!["golden/rows-json.txt"].assert_eq(&text.json);

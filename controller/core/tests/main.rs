@@ -26,6 +26,7 @@ mod ports;
 mod previews;
 mod projects;
 mod properties;
+mod protection;
 mod replica;
 mod replica_stream;
 mod replication;

@@ -86,7 +86,7 @@ fn a_predicted_loss_is_the_worst_case_and_not_the_age_of_the_copy() {
     };
     assert_eq!([4, 100].map(|age| most_lost(Failover::Auto, DataCopy::Replica, age)), [82, 120]);
     assert_eq!(most_lost(Failover::Manual, DataCopy::Replica, 4), 62);
-    assert_eq!(most_lost(Failover::Manual, DataCopy::Snapshot, 4), 24 * 3600);
+    assert_eq!(most_lost(Failover::Manual, DataCopy::Snapshot, 4), 3600);
 
     let mut world = replicated(Failover::Manual);
     let snapshot = DataCopy::Snapshot(world.now);

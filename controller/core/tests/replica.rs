@@ -41,7 +41,7 @@ pub fn cluster_at(level: u32, hosts: &[&str]) -> World {
 }
 
 /// The app is on `a`.
-fn world(hosts: &[&str]) -> World {
+pub fn world(hosts: &[&str]) -> World {
     let mut world = cluster(hosts);
     world.apply(CreateApp { name: app() }).unwrap();
     world.apply(PlaceVolumes { app: app(), host: name("a") }).unwrap();

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use pontoon_api::Endpoint::{self, *};
 
-const UNUSED: [(&[Endpoint], &str); 19] = [
+const UNUSED: [(&[Endpoint], &str); 20] = [
     (&[ProtectApp], "the former spelling of a lock"),
     (&[SetCloudflare, EndCloudflare], "set once for an apex domain; a failure shows as a problem"),
     (
         &[ShowInstallation, UpgradeHost, KeepUpgrade, FinalizeUpgrade],
         "steps of `pontoon upgrade`, which restarts the controllers too",
     ),
+    (&[SetSecondCopies, SetProjectSecondCopies], "rarely wanted; the page of an app's data turns off its own"),
     (&[ShowMaintenance, SetMaintenance], "set once for a cluster; what is overdue shows as a problem"),
     (&[StartRescue], "the last step of a command that sets up machines over SSH; the page of operations follows it"),
     (&[BeginPush, Push, Pull, GitEvent], "git and forges call these"),

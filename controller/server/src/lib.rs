@@ -32,6 +32,7 @@ mod leader;
 mod machines;
 mod mail;
 mod network;
+mod newest_version;
 mod node;
 mod observability;
 mod operations;

@@ -61,6 +61,8 @@ pub enum ProblemKind {
     HostDiskLow,
     HostPortsOpen,
     HostCloned,
+    HostNeedsReboot,
+    NewerVersion,
     BalancerDisconnected,
     /// The subject is the host.
     ServosUnreachable,

@@ -21,6 +21,7 @@ pub mod password;
 pub mod pki;
 #[cfg(unix)]
 pub mod program;
+pub mod release;
 pub mod rpc;
 pub mod seal;
 pub mod shell;

@@ -67,6 +67,7 @@ pub use data::backups::{
 pub use data::database_variables::DatabaseVariables;
 pub use data::dump::{Database, Dump, DumpState};
 pub use data::postgres_version::{Downgrade, PostgresVersion};
+pub use data::protection::{ClusterProtection, Sites};
 pub use data::readiness::{Readiness, RescuePart, RescuePartKind, StoredData, StoredState, TargetHistory};
 pub use data::replaced::{Replaced, SavedAs};
 pub use data::replica::{Failover, Hold, MirrorOrders, Replica, StreamOrders, Streaming, Takeover};

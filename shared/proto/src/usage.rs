@@ -46,6 +46,9 @@ pub struct HostUsage {
     pub observed: BTreeMap<ServoId, Observed>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub set_aside: Vec<SetAside>,
+    /// Its distribution has installed updates that take effect only after a reboot.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_reboot: bool,
 }
 
 /// What a registry has answered about the tag of a deployment's image.

@@ -55,6 +55,8 @@ pub struct Options {
     pub settable_clocks: bool,
     /// Whether syncs take their real time, and a [`super::Database`] has busy clients.
     pub is_measured: bool,
+    /// Whether data gets its second copy without asking, as it does for users. Most tests choose their own.
+    pub second_copies: bool,
 }
 
 impl Options {
@@ -166,6 +168,9 @@ impl Lab {
         let (settable_clocks, avoided) = (options.settable_clocks, Mutex::default());
         let mut lab = Self { machines, controllers, settable_clocks, token: String::new(), api: None, avoided, folder };
         lab.create_cluster().inspect_err(|_| lab.print_logs())?;
+        if !options.second_copies && lab.json(&["status"])?["feature_level"].as_u64() >= Some(8) {
+            lab.ok(&["protect", "--cluster", "--off", "--yes"])?;
+        }
         Ok(lab)
     }
 

@@ -97,20 +97,22 @@ impl Database {
         let ledger = Ledger::new(if options.is_measured { Pace::Busy } else { Pace::Relaxed });
         let database = Self { ledger, lab: Lab::start(&Options { sources, ..options })?.into() };
         eprintln!("the cluster is up after {:.0?}", begun.elapsed());
-        let created = database.create(replicas, &ledger::app());
+        let created = database.create(Some(replicas), &ledger::app());
         let created = created.inspect(|()| eprintln!("all clients are served after {:.0?}", begun.elapsed()));
         created.and_then(|()| test(&database)).inspect_err(|_| database.lab.print_logs_with(Self::NAME))
     }
 
-    /// `app` is the folder of the ledger.
-    pub(crate) fn create(&self, replicas: u8, app: &Path) -> Result<()> {
+    /// `app` is the folder of the ledger. Without `replicas`, the cluster must add a standby by itself.
+    pub(crate) fn create(&self, replicas: Option<u8>, app: &Path) -> Result<()> {
         self.lab.ok(&["app", "create", "ledger"])?;
         let create = ["db", "create", "postgres", Self::NAME, "--attach", "ledger"];
         let mut jobs = vec![Job::Write, Job::ConnectAndWrite, Job::ReadPrimary];
-        if replicas == 1 {
-            self.lab.ok(&create)?;
-        } else {
-            self.lab.ok(&[&create[..], &["--replicas", &replicas.to_string()]].concat())?;
+        match replicas {
+            Some(1) => self.lab.ok(&create).map(drop),
+            Some(count) => self.lab.ok(&[&create[..], &["--replicas", &count.to_string()]].concat()).map(drop),
+            None => self.lab.ok(&create).and_then(|_| self.until_healthy()).map(drop),
+        }?;
+        if replicas != Some(1) {
             self.lab.ok(&["db", "attach", Self::NAME, "--app", "ledger", "--read", "--as", Url::Standby.variable()])?;
             jobs.push(Job::ReadStandby);
         }

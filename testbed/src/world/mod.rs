@@ -15,6 +15,7 @@ mod setup;
 mod timeline;
 mod updates;
 mod valkey;
+mod verdicts;
 mod visitors;
 mod walls;
 
@@ -57,6 +58,8 @@ pub struct Settings {
     pub home: Option<Site>,
     /// Of the database: 3, or 2 if no two sites fail together, or 1 on one server.
     pub replicas: u8,
+    /// Whether nothing asks for replicas, and the cluster makes its own second copies. `replicas` must be 2.
+    pub second_copies: bool,
     /// Whether the ledger's servos may leave their sites, as a drain needs. Its clients then follow them.
     pub ledger_moves: bool,
     /// Whether it also has a Valkey with a standby, a read-only attachment, and the image for a major upgrade.

@@ -18,8 +18,8 @@ use crate::until;
 
 const JOURNAL_PACE: Duration = Duration::from_millis(200);
 /// What one server cannot give, with the file that asks for it.
-const OF_SEVERAL_SITES: [(&str, &str); 3] = [
-    ("ledger/pontoon.toml", ", site-b = 1, site-c = 1"),
+const IN_SEVERAL_SITES: (&str, &str) = ("ledger/pontoon.toml", ", site-b = 1, site-c = 1");
+const ASKING_FOR_REPLICAS: [(&str, &str); 2] = [
     ("journal/pontoon.toml", "replicas = 2\nfailover = \"auto\""),
     ("shop/compose.yaml", "x-pontoon: { replicas: 2, failover: auto }"),
 ];
@@ -44,6 +44,7 @@ impl World {
             homes: Vec::from_iter(settings.home),
             installed: settings.released.clone().map(|binary| Installed { binary, roles }),
             settable_clocks: true,
+            second_copies: settings.second_copies,
             ..Options::default()
         })?);
         timeline.note(format_args!("the lab is up: {settings:?}"));
@@ -72,10 +73,9 @@ impl World {
         for (app, source) in own.into_iter().chain([("ledger", ledger::app()), (Journal::NAME, Journal::source())]) {
             output_of(Command::new("cp").arg("-r").arg(source).arg(self.path(app)))?.ok()?;
         }
-        if !self.has_replicas() {
-            for (file, text) in OF_SEVERAL_SITES {
-                fs::write(self.path(file), fs::read_to_string(self.path(file))?.replace(text, ""))?;
-            }
+        let of_replicas = ASKING_FOR_REPLICAS.iter().filter(|_| !self.has_replicas() || self.settings.second_copies);
+        for (file, text) in of_replicas.chain((!self.has_replicas()).then_some(&IN_SEVERAL_SITES)) {
+            fs::write(self.path(file), fs::read_to_string(self.path(file))?.replace(text, ""))?;
         }
         let busybox = self.path("shop/busybox");
         self.lab.machines.on(Site::A, &format!("cp /usr/bin/busybox {}", Lab::SHARE))?;
@@ -89,7 +89,8 @@ impl World {
         lab.ok(&["backup", "kit", "--saved"])?;
         fs::write(self.path("passphrase"), set["passphrase"].as_str().context("no passphrase")?)?;
         let with_database = || {
-            self.database.create(settings.replicas, self.path("ledger").as_ref())?;
+            self.database
+                .create((!settings.second_copies).then_some(settings.replicas), self.path("ledger").as_ref())?;
             if settings.ledger_moves {
                 lab.ok(&["scale", "3", "--site=site-a=0", "--site=site-b=0", "--site=site-c=0", "--app", "ledger"])?;
             }

@@ -81,7 +81,12 @@ impl Visitors {
 
     /// Fails unless the last request of each balancer's visitors was sent after `since`, and was answered.
     pub(crate) fn all_served(&self, since: Instant) -> Result<()> {
-        for ((site, visit), (sent, error)) in &self.0.lock().unwrap().last {
+        self.are_served_outside(None, since)
+    }
+
+    pub(super) fn are_served_outside(&self, lost: Option<Site>, since: Instant) -> Result<()> {
+        let history = self.0.lock().unwrap();
+        for ((site, visit), (sent, error)) in history.last.iter().filter(|((site, _), _)| Some(*site) != lost) {
             ensure!(
                 *sent > since && error.is_none(),
                 "{visit:?} at {site}: {}",

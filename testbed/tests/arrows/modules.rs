@@ -9,7 +9,18 @@ use super::{root, sources};
 /// The modules of `controller/server`, lowest first.
 const SERVER: &[&[&str]] = &[
     // What knows nothing of a cluster.
-    &["causes", "web", "mail", "certificate_chain", "rest_tls", "config", "audit", "blobs", "latest_gaps"],
+    &[
+        "causes",
+        "web",
+        "mail",
+        "certificate_chain",
+        "rest_tls",
+        "config",
+        "audit",
+        "blobs",
+        "latest_gaps",
+        "newest_version",
+    ],
     // What features build on.
     &["peers", "network", "sealing", "error", "tasks", "trust", "leader", "sessions", "history", "rest"],
     // The features.
@@ -28,8 +39,9 @@ const CLI: &[&[&str]] = &[
     &["aws", "backup_target", "passphrase", "labels", "scale", "manifest", "tarball", "pack", "compose", "role"],
     // Talking to a cluster.
     &["context", "client", "session", "follow", "publisher", "release_ref", "findings", "wait", "operation"],
+    &["second_copies"],
     // The features.
-    &["verb::access", "verb::observability", "verb::machines", "verb::apps"],
+    &["verb::access", "verb::observability", "verb::backups", "verb::machines", "verb::apps"],
     &["verb::scaling", "verb::builds::releases", "verb::builds::canary", "verb::builds::deploy_args"],
     // The steps of a deploy, and then the commands that deploy.
     &["verb::builds::staged", "verb::builds::secrets", "verb::builds::which_app", "verb::builds::origin"],

@@ -61,8 +61,8 @@ fn protected(test: impl FnOnce(&Queue, &mut Audit<'_>) -> Result<()>) -> Result<
     Queue::run(Options::default(), &WAYS, |queue| {
         let mut audit = Audit { queue, since: Instant::now(), primary: Site::A, standby: Site::B };
         command(queue, "SET first kept")?;
-        queue.lab.protect(JOBS)?;
-        audit.check("protect", MayLose::Nothing)?;
+        queue.lab.ok(&["db", "replicas", JOBS, "2", "--stream"])?;
+        audit.check("the new standby", MayLose::Nothing)?;
         test(queue, &mut audit)?;
         ensure!(command(queue, "GET first")? == "kept");
         Ok(())

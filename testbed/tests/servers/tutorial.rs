@@ -17,7 +17,7 @@ fn the_tutorial_leads_from_one_server_to_a_drill_of_three_sites() -> Result<()> 
         start_authority(servers)?;
         // The reader downloads it.
         laptop.ok("rm /usr/local/bin/pontoon")?;
-        let text = for_the_lab(servers, &bucket)?;
+        let text = for_the_lab(TUTORIAL, servers, &bucket)?;
         let follow = |heading| run(servers, &commands(&text, heading)?);
 
         point_names_to(servers, A)?;
@@ -31,14 +31,16 @@ fn the_tutorial_leads_from_one_server_to_a_drill_of_three_sites() -> Result<()> 
         point_names_to(servers, B)?;
         point_names_to(servers, C)?;
         let printed = follow("Three sites")?;
-        ["status-sites", "protect"].iter().try_for_each(|sample| manual::shows(sample, &printed))?;
+        ["third-site", "status-sites", "protect"].iter().try_for_each(|sample| manual::shows(sample, &printed))?;
         manual::shows("drill", &follow("A drill")?)?;
         manual::shows("status-after-drill", &laptop.says("pontoon status --sites", &["survived a drill of fra"])?)
     })
 }
 
-fn start_authority(servers: &Servers) -> Result<()> {
+pub(super) fn start_authority(servers: &Servers) -> Result<()> {
     let (laptop, address) = (servers.laptop(), servers.address(Laptop));
+    laptop.write("/srv/alerts.py", include_str!("alerts.py"))?;
+    laptop.ok("systemd-run --unit alerts python3 -u /srv/alerts.py")?;
     laptop.write("/srv/authority.sh", include_str!("authority.sh"))?;
     laptop.ok(format!("sh /srv/authority.sh {address} {}", servers.address(A)))?;
     laptop.until(format!("curl -sSf --cacert /srv/ca.pem -o /srv/root.pem https://{address}:15000/roots/0"))
@@ -49,12 +51,13 @@ fn point_names_to(servers: &Servers, server: Site) -> Result<()> {
     servers.machines.sites().iter().try_for_each(|site| servers.on(*site).ok(&add))
 }
 
-fn for_the_lab(servers: &Servers, bucket: &Bucket) -> Result<String> {
+pub(super) fn for_the_lab(page: &str, servers: &Servers, bucket: &Bucket) -> Result<String> {
     let authority = format!("--directory https://{}:14000/dir --ca-file /srv/ca.pem", servers.address(Laptop));
     let replacements = [
         ("https://example.org/pontoon", servers.release_url()),
         ("amd64", servers.laptop().output("dpkg --print-architecture")?),
         ("https://s3.example.org", bucket.endpoint.clone()),
+        ("https://ntfy.sh/YOUR-TOPIC", format!("http://{}:8001/alerts", servers.address(Laptop))),
         ("YOUR-KEY", Bucket::KEYS[0].1.into()),
         ("YOUR-SECRET", Bucket::KEYS[1].1.into()),
         ("203.0.113.5", servers.address(A).to_string()),
@@ -62,11 +65,11 @@ fn for_the_lab(servers: &Servers, bucket: &Bucket) -> Result<String> {
         ("192.0.2.9", servers.address(C).to_string()),
         ("\npontoon domain create", format!("\npontoon acme set --agree-tos {authority}\npontoon domain create")),
     ];
-    Ok(replacements.iter().fold(TUTORIAL.to_owned(), |text, (from, to)| text.replace(from, to)))
+    Ok(replacements.iter().fold(page.to_owned(), |text, (from, to)| text.replace(from, to)))
 }
 
 /// The shell blocks below a heading.
-fn commands(text: &str, heading: &str) -> Result<String> {
+pub(super) fn commands(text: &str, heading: &str) -> Result<String> {
     let section = text.split("\n## ").find(|section| section.lines().next() == Some(heading));
     let section = section.with_context(|| format!("the tutorial has no section {heading:?}"))?;
     let commands: String = section.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect();
@@ -75,7 +78,7 @@ fn commands(text: &str, heading: &str) -> Result<String> {
 }
 
 /// The variables stand in for what a release has compiled in, and for the system's trust in a real authority.
-fn run(servers: &Servers, commands: &str) -> Result<String> {
+pub(super) fn run(servers: &Servers, commands: &str) -> Result<String> {
     servers.laptop().write("/root/section", commands)?;
     servers.laptop().output(format!(
         "cd; export PONTOON_RELEASE_URL={} PONTOON_RELEASE_KEY=$(tail -n 1 /srv/release/minisign.pub)

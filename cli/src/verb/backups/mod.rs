@@ -142,10 +142,7 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
     let (client, format) = (&session.client, session.format);
     let SetArgs { url, access, every, bundles, no_bundles, timeout, yes } = args;
     let bundles = (bundles || no_bundles).then_some(bundles);
-    let Access { endpoint, region, access_key, secret_key, session_token, host_key } = access.access(&url)?;
-    let every_s = every.as_secs();
-    let settings =
-        SetBackups { url, endpoint, region, access_key, secret_key, host_key, session_token, every_s, bundles };
+    let settings = SetBackups { every_s: every.as_secs(), bundles, ..settings(&url, &access)? };
     rescue::confirm_change(session, &settings, &yes).await?;
     let set = client.send(call::set_backups(&settings)).await?;
     if format == Format::Table {
@@ -163,21 +160,40 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
             ),
         });
     }
+    warn_of_target(&settings, set.versioned);
+    // Before the wait, since the target is set whatever comes of that.
+    output::print(format, &set, |set| set.passphrase.clone())?;
+    rescue::await_copies(session, timeout).await
+}
+
+/// With the defaults of `backup set`.
+pub(crate) fn settings(url: &str, access: &TargetArgs) -> anyhow::Result<SetBackups> {
+    let Access { endpoint, region, access_key, secret_key, session_token, host_key } = access.access(url)?;
+    let (url, every_s) = (url.to_owned(), Duration::from_hours(24).as_secs());
+    Ok(SetBackups { url, endpoint, region, access_key, secret_key, host_key, session_token, every_s, bundles: None })
+}
+
+/// Returns the path of the recovery kit, once the target has all data.
+pub(crate) async fn turn_on(session: &Session, settings: &SetBackups) -> anyhow::Result<PathBuf> {
+    let set = session.client.send(call::set_backups(settings)).await?;
+    let kit = write_kit(session, &set.passphrase).await.context("`pontoon backup kit` prints the recovery kit")?;
+    warn_of_target(settings, set.versioned);
+    rescue::await_copies(session, Duration::from_mins(30)).await.map(|()| kit)
+}
+
+fn warn_of_target(settings: &SetBackups, is_versioned: bool) {
     if settings.session_token.is_some() {
         output::note(
             "warning: these keys are temporary (AWS_SESSION_TOKEN). Backups and snapshots fail once they expire; run this \
              command again with new ones before that, or use permanent keys",
         );
     }
-    if set.versioned {
+    if is_versioned {
         output::note(
             "warning: this bucket has versioning, so backups and snapshots that Pontoon deletes stay stored. Give it a \
              lifecycle rule that expires noncurrent versions, unless it has one",
         );
     }
-    // Before the wait, since the target is set whatever comes of that.
-    output::print(format, &set, |set| set.passphrase.clone())?;
-    rescue::await_copies(session, timeout).await
 }
 
 /// Beside the logins, not in the current folder, from which it might be deployed or committed.

@@ -13,10 +13,9 @@ use tokio::time::{Instant, sleep};
 use super::{CHECK_EVERY, none};
 use crate::args::Format;
 use crate::confirm::{YesArg, agrees};
-use crate::output::{self, age, short, table};
+use crate::output::{self, age, short, table, utc};
 use crate::progress::Progress;
 use crate::session::Session;
-use crate::verb::data::volume::ranges::utc;
 
 pub(super) fn show(parts: &[RescuePart]) -> String {
     let row = |part: &RescuePart| {

@@ -83,13 +83,23 @@ fn refused(path: &Path) -> String {
 
 pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
     let local = Local::open(&args)?;
-    let stored = match session.client.send(call::show_project_env(&local.name)).await {
+    let stored = session.client.send(call::show_project_env(&local.name)).await;
+    let is_new = stored.as_ref().is_err_and(|error| error.is_not_found());
+    let stored = match stored {
         // A token that only deploys cannot read them. The controller fills them in all the same.
         Err(error) if error.is_not_found() || error.code() == Some(pontoon_api::ErrorCode::Forbidden) => Values::new(),
         found => found?,
     };
     // Only the controller knows whether it is a group, and it refuses what a group cannot have.
     let project = local.load(stored.clone(), true).or_else(|error| local.load(stored, false).map_err(|_| error));
+    let gets_default_copy = |project: &compose::Project| {
+        let has_volumes = project.services.iter().any(|service| !service.volumes.is_empty());
+        has_volumes && project.copies.replica.is_none() && !project.copies.declines_replica
+    };
+    if is_new && project.as_ref().is_ok_and(gets_default_copy) {
+        let cost = crate::second_copies::cost_of_new_app(&session.client, Some(&local.name), 0).await;
+        cost.inspect(|cost| output::note(&format!("note: {cost}")));
+    }
     let packing = project.and_then(|project| local.disk.pack(&local.path, &project, local.shell.clone()));
     let archive = packing.with_context(|| refused(&args.path))?;
     archive.secrets.iter().for_each(|path| output::note(&secret_warning(path)));

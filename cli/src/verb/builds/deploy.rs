@@ -150,6 +150,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     if session.format == Format::Table {
         let now = client.send(call::show_app(&app)).await?;
         idle_hints(&now, &scaled_on_purpose(before.as_ref(), &manifest)).iter().for_each(|line| output::note(line));
+        crate::second_copies::warn_of_only_copies(client, std::slice::from_ref(&app)).await;
     }
     Ok(app)
 }

@@ -10,13 +10,13 @@ use pontoon_api::git_sync::ConnectGit;
 use pontoon_api::manifest::Variable;
 use pontoon_api::query::{AppQuery, InspectQuery};
 use pontoon_api::{App, ErrorCode, Source, call};
-use pontoon_model::{AppName, ProcessName};
+use pontoon_model::{AppName, ProcessName, ServiceSettings};
 use pontoon_source::{History, Prepared, listed, proposal};
 
 use super::deploy_args::DeployArgs;
 use super::{dry_run, which_app};
 use crate::client::Client;
-use crate::{operation, output};
+use crate::{operation, output, second_copies};
 
 const UPGRADE_FIRST: &str = "cannot set up the app; if the cluster runs 1.1, run `pontoon upgrade` first";
 
@@ -42,6 +42,10 @@ pub(super) async fn agree(
         args.image.clone().unwrap_or_else(|| format!("{}, detected by {}", detected.label(), detected.because));
     let mut rows = vec![("app".to_owned(), name), ("runtime".to_owned(), runtime)];
     rows.extend(proposal::describe(&plan, app)?);
+    let standbys = plan.databases.iter().filter(|one| one.kind == ServiceSettings::POSTGRES).count() as u64;
+    let project = existing.and_then(|app| app.project.as_ref());
+    let cost = second_copies::cost_of_new_app(client, project, standbys).await;
+    rows.extend(cost.filter(|_| !detected.settings.declines_replica).map(|cost| ("copies".to_owned(), cost)));
     for (name, _) in detected.manifest.env.iter().filter(|(_, variable)| **variable == Variable::Required) {
         let is_planned = plan.secrets.contains_key(name) || plan.databases.iter().any(|one| one.variable == *name);
         if !is_planned && !history.variables.contains(name) && !detected.manifest.secrets.contains_key(name) {

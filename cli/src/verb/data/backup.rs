@@ -2,12 +2,12 @@
 
 use clap::Subcommand;
 
-use super::backups;
 use super::download::{self, DownloadArgs};
 #[cfg(feature = "server")]
 use super::restore;
 use crate::args::GlobalArgs;
 use crate::session::Session;
+use crate::verb::backups;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {

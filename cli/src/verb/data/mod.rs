@@ -1,7 +1,6 @@
 //! What must not be lost: databases, volumes, and backups of the cluster.
 
 mod backup;
-mod backups;
 mod download;
 mod link;
 mod protect;
@@ -27,7 +26,7 @@ pub enum Command {
     /// List, snapshot, restore, move or remove the volumes of apps
     #[command(subcommand)]
     Volume(volume::Verb),
-    /// Make an app and all that it links to survive the loss of a site
+    /// Make an app survive the loss of a site now, or turn second copies off
     Protect(protect::ProtectArgs),
     /// Back up the whole cluster, on a schedule or into a file, and restore it
     #[command(subcommand)]

@@ -1,34 +1,55 @@
 //! `pontoon protect`: closes the gaps that `status --sites` shows for an app.
 
+mod setting;
+
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use pontoon_api::call;
+use pontoon_api::data::protection::SetSecondCopies;
 use pontoon_api::data::replication::SetReplicas;
 use pontoon_api::observability::outages::{Gap, Remedy, RemedyChange, SiteGap, Verdict};
 use pontoon_api::problems::Severity;
 use pontoon_api::states::Survival;
-use pontoon_model::{AppName, ProcessName, SiteName};
+use pontoon_model::{AppName, ProcessName, ProjectName, SiteName};
 use serde::Serialize;
 use serde_json::json;
 
 use super::service::replicas;
+use super::volume::replica;
 use crate::confirm::{self, YesArg};
 use crate::error::Usage;
+use crate::progress::Progress;
 use crate::session::Session;
 use crate::verb::scaling::scale::until_scaled;
 use crate::{output, wait};
+use setting::Scope;
 
 /// Twice the time between two updates of a replica.
 const NEXT_UPDATE: Duration = Duration::from_secs(120);
+/// The cluster gives the servos three minutes to stop.
+const RESTART_TIMEOUT: Duration = Duration::from_mins(4);
 
 #[derive(Debug, Args)]
-#[command(after_help = "To keep an app from being deleted, use `pontoon app lock`.")]
+#[command(
+    group = ArgGroup::new("what").args(["app", "project", "cluster"]),
+    after_help = "With several sites, all data gets a second copy without this command. Without arguments, it shows \
+        the settings, and which data has none yet.\n\nTo keep an app from being deleted, use `pontoon app lock`."
+)]
 pub struct ProtectArgs {
-    /// App, database or compose project
-    app: AppName,
+    /// App, database or compose project to protect now
+    app: Option<AppName>,
+    /// Turn second copies on for the apps of this project that have no setting of their own
+    #[arg(long, value_name = "NAME")]
+    project: Option<ProjectName>,
+    /// The same for the whole cluster; they are on by default
+    #[arg(long)]
+    cluster: bool,
+    /// Turn second copies off instead, and remove those that the cluster has made by itself
+    #[arg(long, requires = "what")]
+    off: bool,
     #[command(flatten)]
     yes: YesArg,
 }
@@ -40,23 +61,36 @@ struct PrintedGap<'a> {
     gap: &'a Gap,
 }
 
-pub(super) async fn run(session: &Session, ProtectArgs { app, yes }: ProtectArgs) -> anyhow::Result<()> {
+pub(super) async fn run(session: &Session, args: ProtectArgs) -> anyhow::Result<()> {
+    let ProtectArgs { app, project, cluster, off, yes } = args;
+    let scope = match (app, project) {
+        (Some(app), _) if !off => return protect(session, app, &yes).await,
+        (Some(app), _) => Scope::App(app),
+        (_, Some(project)) => Scope::Project(project),
+        _ if cluster => Scope::Cluster,
+        _ => return setting::show(session).await,
+    };
+    if off { setting::turn_off(session, &scope, &yes).await } else { setting::turn_on(session, &scope).await }
+}
+
+async fn protect(session: &Session, app: AppName, yes: &YesArg) -> anyhow::Result<()> {
     let Verdict { mut needs, .. } = verdict(session, &app).await?;
     needs.push(app.clone());
-    replicas::until_joined(session, &needs).await?;
+    until_copied(session, &needs).await?;
     let mut remedies = Vec::from_iter(verdict(session, &app).await?.gaps.into_iter().filter_map(|one| one.gap.remedy));
     // Databases first: an app's second servo needs less.
     remedies.sort_by_key(|remedy| (remedy.app == app, remedy.app.clone()));
     remedies.dedup_by_key(|remedy| remedy.app.clone());
     if !remedies.is_empty() {
         remedies.iter().for_each(|remedy| output::note(&format!("{remedy}.")));
-        if remedies.iter().any(|remedy| matches!(remedy.change, RemedyChange::Replicas(_))) {
-            output::note("A database or an app with volumes restarts once for this.");
+        for remedy in remedies.iter().filter(|remedy| restarts(remedy)) {
+            output::note(&format!("{} restarts once for this.", remedy.app));
         }
         let no_terminal = Usage("add --yes to confirm without a terminal".into());
         ensure!(yes.yes || io::stdin().is_terminal(), no_terminal);
         ensure!(yes.yes || confirm::agrees("Go on?")?, "nothing was changed");
     }
+    setting::undo_off(session, &app).await?;
     for remedy in &remedies {
         let left = || format!("{} did not get {}; `pontoon protect {app}` continues", remedy.app, remedy.what);
         apply(session, remedy).await.with_context(left)?;
@@ -75,13 +109,49 @@ pub(super) async fn run(session: &Session, ProtectArgs { app, yes }: ProtectArgs
     Ok(())
 }
 
+fn restarts(remedy: &Remedy) -> bool {
+    let is_default_standby = |set: &SetReplicas| remedy.turns_on_second_copies && set.failover.is_none();
+    matches!(&remedy.change, RemedyChange::Replicas(set) if !is_default_standby(set))
+}
+
+/// Waits for the copies that the cluster is making. The verdict says what hinders the others.
+async fn until_copied(session: &Session, apps: &[AppName]) -> anyhow::Result<()> {
+    replicas::until_joined(session, apps).await?;
+    for app in apps {
+        let data = session.client.send(call::show_data(app)).await;
+        if data.ok().and_then(|data| data.replica).is_some_and(|one| one.is_default && one.error.is_none()) {
+            replica::until_synced(session, app).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn make_second_copy(session: &Session, app: &AppName, is_replica: bool) -> anyhow::Result<()> {
+    session.client.send(call::set_app_second_copies(app, &SetSecondCopies { enabled: true })).await?;
+    if !is_replica {
+        return replicas::until_replicated(session, app).await.map(drop);
+    }
+    let (progress, began) = (Progress::start(), Instant::now());
+    progress.now(&format!("restarting {app}"));
+    while session.client.send(call::show_data(app)).await?.replica.is_none() {
+        ensure!(began.elapsed() < RESTART_TIMEOUT, "{app} has not restarted; see `pontoon operation list`");
+        tokio::time::sleep(wait::POLL).await;
+    }
+    drop(progress);
+    replica::until_synced(session, app).await.map(drop)
+}
+
 async fn verdict(session: &Session, app: &AppName) -> anyhow::Result<Verdict> {
     if let Some(verdict) = session.client.send(call::show_outages()).await?.verdict_of(app) {
         return Ok(verdict.clone());
     }
     let row = session.client.send(call::show_app(app)).await?;
     ensure!(row.live.is_some(), "{app} has not been deployed yet");
-    bail!("the cluster has no verdict for {app}: it is a standby, or `pontoon upgrade` must come first")
+    let services = session.client.send(call::list_services()).await?;
+    match services.into_iter().find(|service| service.name == *app).and_then(|service| service.standby_of) {
+        Some(primary) => bail!("{app} is the standby of {primary}; protect that instead"),
+        None => bail!("the controllers are too old to give a verdict for {app}; run `pontoon upgrade` first"),
+    }
 }
 
 /// A replica takes over by itself only after its next update. Returns the last verdict, also if that takes too long.
@@ -100,8 +170,10 @@ async fn until_in_effect(session: &Session, app: &AppName, made: &[Remedy]) -> a
     }
 }
 
-async fn apply(session: &Session, Remedy { app, change, streams, .. }: &Remedy) -> anyhow::Result<()> {
+async fn apply(session: &Session, remedy: &Remedy) -> anyhow::Result<()> {
+    let Remedy { app, change, streams, turns_on_second_copies, .. } = remedy;
     match change {
+        _ if *turns_on_second_copies => make_second_copy(session, app, restarts(remedy)).await,
         _ if *streams => replicas::change(session, app, &SetReplicas::STREAMING).await.map(drop),
         RemedyChange::Replicas(wanted) => replicas::change(session, app, wanted).await.map(drop),
         RemedyChange::Scale(scale) => {

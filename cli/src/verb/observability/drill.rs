@@ -26,6 +26,9 @@ pub async fn run(session: &Session, DrillArgs { site, yes }: DrillArgs) -> anyho
     let preview = client.send(call::preview_drill(&site).linearizable()).await;
     let DrillPreview { prediction, obstacles } = preview?;
     output::note(&show_outage(&prediction, None));
+    for verdict in client.send(call::show_outages()).await?.verdicts {
+        output::note(&output::one_line(&verdict.to_string()));
+    }
     if !obstacles.is_empty() {
         let list: String = obstacles.iter().map(|obstacle| format!("\n  - {}", output::one_line(obstacle))).collect();
         bail!("a drill of {site} is not safe now, so nothing was changed. Fix this first:{list}");

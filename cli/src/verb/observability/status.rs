@@ -113,6 +113,7 @@ fn show(status: &Status) -> String {
         ("servos", figure(status.servos_ready, status.servos, "ready")),
         ("base domain", status.base_domain.clone()),
     ];
+    lines.extend(status.second_copies.clone().map(|text| ("second copies", text)));
     if !status.image_updates.is_empty() {
         let apps = Vec::from_iter(status.image_updates.iter().map(|app| app.as_str())).join(", ");
         lines.push(("newer images", format!("for {apps}; see `pontoon image list`")));
@@ -131,6 +132,7 @@ mod tests {
     #[test]
     fn problems_come_last() {
         let status = Status {
+            second_copies: None,
             version: "0.1.0".into(),
             controller: "north".into(),
             leader: Some("east".into()),

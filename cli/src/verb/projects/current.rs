@@ -142,7 +142,7 @@ async fn read_database(
     service: &Service,
     data: Option<&AppData>,
 ) -> Result<Database, ClientError> {
-    let (size, members) = (app.scale.values().next(), service.replication.as_ref());
+    let (size, members) = (app.scale.values().next(), service.replication.as_ref().filter(|one| !one.is_default));
     let failover = failover_of(data);
     let mut extensions = BTreeSet::new();
     if service.kind == ServiceSettings::POSTGRES {
@@ -161,6 +161,7 @@ async fn read_database(
         strict: members.is_some_and(|members| members.strict),
         stream: members.is_some() && service.kind == ServiceSettings::VALKEY,
         failover,
+        has_default_copy: has_default_replica(data) || service.replication.as_ref().is_some_and(|one| one.is_default),
     })
 }
 
@@ -210,6 +211,7 @@ async fn read_app(
     let mut described = file::App {
         replicas: failover.map(|_| 2),
         failover,
+        has_default_copy: has_default_replica(data),
         scale: scale_of(&facts),
         settings: settings.map(|settings| settings.stored).unwrap_or_default(),
         http: unusual(&facts.traffic)?,
@@ -237,9 +239,13 @@ async fn read_app(
     Ok((name.clone(), described, facts))
 }
 
-/// `None` without a replica.
+fn has_default_replica(data: Option<&AppData>) -> bool {
+    data.and_then(|data| data.replica.as_ref()).is_some_and(|replica| replica.is_default)
+}
+
+/// `None` without a replica that somebody has asked for.
 fn failover_of(data: Option<&AppData>) -> Option<Failover> {
-    Some(data?.replica.as_ref()?.failover)
+    Some(data?.replica.as_ref().filter(|replica| !replica.is_default)?.failover)
 }
 
 /// A release from before feature level 7 does not tell its settings.

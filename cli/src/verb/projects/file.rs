@@ -50,6 +50,9 @@ pub struct Database {
     pub stream: bool,
     /// For other databases with 2 replicas.
     pub failover: Option<Failover>,
+    /// Only of what runs: the cluster has given it a second copy by itself.
+    #[serde(skip)]
+    pub has_default_copy: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -68,6 +71,9 @@ pub struct App {
     /// 2 gives its volumes a replica in another site.
     pub replicas: Option<u32>,
     pub failover: Option<Failover>,
+    /// As for a database.
+    #[serde(skip)]
+    pub has_default_copy: bool,
     /// Databases, by the variable that gets their URL.
     #[serde(default, skip_serializing_if = "is_default")]
     pub attach: BTreeMap<String, Attachment>,

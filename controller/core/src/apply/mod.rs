@@ -85,6 +85,7 @@ impl State {
         match command {
             Command::StartOperation(start) => self.check_data_is_free(&start.plan),
             Command::StartVolumeTask(task) => self.check_task_is_free(&task.app, &task.action),
+            Command::Protect(command) => self.check_task_is_free(&command.owner, &pontoon_model::VolumeAction::Mirror),
             _ => Ok(()),
         }
     }
@@ -172,6 +173,9 @@ impl State {
             Command::SetReplicated(command) => self.set_replicated(command),
             Command::ForcePrimary(command) => self.force_primary(command),
             Command::SetVolumeReplica(command) => self.set_volume_replica(command),
+            Command::SetSecondCopies(command) => self.set_second_copies(command),
+            Command::NoteSites(command) => self.note_sites(command),
+            Command::Protect(command) => self.protect(command),
             Command::ReportMembers(command) => self.report_members(command),
             Command::DeployProject(command) => self.as_a_whole(|state| state.deploy_project(command)),
             Command::CancelProjectDeploy(command) => self.cancel_project_deploy(command),
@@ -304,6 +308,9 @@ impl State {
             // Apps that exist may need their host or its network.
             self.header.default_network = (self.apps.is_empty() && self.trash.is_empty()).then(Default::default);
         }
+        if to == level::SECOND_COPIES && crate::data::protection::has_several_sites(self) {
+            self.header.protection.upgraded_at = Some(self.header.time);
+        }
         Ok(Reply::Done)
     }
 
@@ -335,6 +342,7 @@ fn changes_settings_of(command: &Command) -> Option<&AppName> {
 fn may_start_volume_task(command: &Command) -> Option<&AppName> {
     match command {
         Command::StartVolumeTask(command) => Some(&command.app),
+        Command::Protect(command) => Some(&command.owner),
         Command::NoteOlderFolders(command) => Some(&command.app),
         Command::AdvanceWalArchive(command) => Some(&command.app),
         _ => None,

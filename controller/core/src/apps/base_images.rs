@@ -62,10 +62,10 @@ impl State {
             && self.volume_task(self.data_owner(&app.name)).is_none()
     }
 
-    /// Whether its restart may be noticed. The members of a replicated service take turns.
+    /// Whether its restart may be noticed. Members take turns, and whoever has asked for them expects switchovers.
     fn needs_window(&self, app: &App) -> bool {
         if let Some(service) = self.replicated(&app.name) {
-            return service.members.len() < 2;
+            return service.members.len() < 2 || service.is_default;
         }
         self.live_release(&app.name).is_none_or(|release| {
             let has_one_servo = release.main_process().is_none_or(|process| app.scale_of(process).count.total() < 2);

@@ -97,7 +97,7 @@ impl State {
         if !self.predates_data_folders() {
             self.check_not_renamed(&app.name, settings)?;
         }
-        if settings.replica.is_some() && crate::data::volume_replica::wanted(self, &app.name).is_none() {
+        if settings.replica.is_some() && crate::data::volume_replica::declared(self, &app.name).is_none() {
             crate::data::volume_replica::check_sites(self, &app.name)?;
         }
         self.check_adopted(&app.name, settings)?;

@@ -22,6 +22,7 @@ struct Storage<'a> {
     adopted: &'a BTreeMap<String, BTreeSet<String>>,
     snapshots: Option<SnapshotSchedule>,
     replica: Option<Failover>,
+    declines_replica: bool,
     /// Keeps an old and a new servo from using the volumes at once.
     in_place: Option<bool>,
 }
@@ -36,6 +37,7 @@ impl<'a> Storage<'a> {
             container,
             snapshots,
             replica,
+            declines_replica,
             in_place,
             // The release: how its code runs.
             tcp_check: _,
@@ -99,19 +101,21 @@ impl<'a> Storage<'a> {
             mounts: &container.volume_mounts,
             snapshots: *snapshots,
             replica: *replica,
+            declines_replica: *declines_replica,
             in_place: *in_place,
         }
     }
 
     /// A volume that the older code knows stays at the path where that code looks for it.
     fn carry_into(self, older: &mut ReleaseSettings) -> Result<(), Rejected> {
-        let Self { volumes, adopted, mounts, snapshots, replica, in_place } = self;
+        let Self { volumes, adopted, mounts, snapshots, replica, declines_replica, in_place } = self;
         crate::data::adoption::releases::forget(older, |_| true);
         older.adopted.clone_from(adopted);
         if volumes.is_empty() {
             return Ok(());
         }
         (older.snapshots, older.replica, older.in_place) = (snapshots, replica, in_place);
+        older.declines_replica = declines_replica;
         // Those that a newer volume has replaced.
         older
             .volumes

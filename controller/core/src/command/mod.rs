@@ -238,6 +238,9 @@ commands! {
     SetImageUpdates,
     StoreSettings,
     NoteCollations,
+    SetSecondCopies,
+    NoteSites,
+    Protect,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

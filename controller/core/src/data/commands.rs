@@ -89,6 +89,8 @@ pub enum TaskStep {
     AddVolumes,
     /// Ends an adoption, with what its hosts have left.
     Adopted(BTreeMap<HostName, WrittenOnHost>),
+    /// Ends a restart for a mirror.
+    Mirrored,
 }
 
 /// Records what hosts have of an app's data outside its volumes.
@@ -292,6 +294,37 @@ impl SetReplicated {
 pub struct SetVolumeReplica {
     pub app: AppName,
     pub replica: Option<pontoon_model::Failover>,
+}
+
+/// Says whether data gets a second copy without asking.
+#[wire(kind = 157, level = 8)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetSecondCopies {
+    pub of: ProtectionScope,
+    pub is_on: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProtectionScope {
+    Cluster,
+    Project(pontoon_model::ProjectName),
+    /// A group, or one of its services, stands for its project.
+    App(AppName),
+}
+
+/// Records what the sites allow.
+#[wire(kind = 158, level = 8)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteSites {
+    pub sites: pontoon_model::Sites,
+}
+
+/// Begins the [change](super::protection::Change) that the data of an app or a group needs.
+#[wire(kind = 159, level = 8)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Protect {
+    pub owner: AppName,
 }
 
 /// Gives up the members that cannot be reached, and goes on with the data of `member`. Commits may be lost.

@@ -121,6 +121,7 @@ pub(crate) fn builds_on_volumes(action: &VolumeAction) -> bool {
         | VolumeAction::Move { .. }
         | VolumeAction::Import { .. }
         | VolumeAction::Adopt(_)
+        | VolumeAction::Mirror
         | VolumeAction::Upgrade { .. } => true,
     }
 }

@@ -249,7 +249,7 @@ impl State {
         follow_image(settings, &service, image, is_single);
         if let Some(deploy) = project.deploy.as_ref().filter(|_| !settings.volumes.is_empty()) {
             (settings.replica, settings.snapshots) = (deploy.copies.replica, deploy.copies.snapshots);
-            settings.in_place = Some(true);
+            (settings.declines_replica, settings.in_place) = (deploy.copies.declines_replica, Some(true));
         }
         app.releases_made += 1;
         let (number, bundle) = (ReleaseNumber(app.releases_made), release.bundle.digest);

@@ -148,6 +148,8 @@ pub(crate) struct Header {
     /// As in [`pontoon_model::Project::network`], for `default`, which has no row.
     #[since(8)]
     pub default_network: Option<std::collections::BTreeSet<pontoon_model::Destination>>,
+    #[since(8)]
+    pub protection: pontoon_model::ClusterProtection,
 }
 
 impl Default for Header {
@@ -167,6 +169,7 @@ impl Default for Header {
             serials: PlaceSerials::default(),
             last_owner_id: 0,
             default_network: None,
+            protection: pontoon_model::ClusterProtection::default(),
         }
     }
 }

@@ -34,7 +34,7 @@ fn deploy(world: &mut World, services: &[(&str, &str, &[&str])], snapshots: Opti
     };
     let (project, services) = (name("wiki"), services.iter().map(plan).collect());
     let (variables, local_variables, template) = Default::default();
-    let copies = CopySettings { replica: None, snapshots };
+    let copies = CopySettings { snapshots, ..Default::default() };
     let deploy = DeployProject {
         near: [].into(),
         project,

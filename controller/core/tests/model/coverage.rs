@@ -31,7 +31,7 @@ counted!(Kind: CreateService ForkService ImportService UpdateService RotatePassw
 counted!(Step: Create Update Replicate BackUp Restore Start Link AddPassword UpdateRoles GivePassword AwaitOldServos
     RevokePassword Import Volumes CopyProject DeployProject LeadOutside Drill RescueData RescueApps Undelete RollBack
     PullImage DeployImage Run AddMembers RestartDependent);
-counted!(VolumeAction: Snapshot Destroy Move Restore Failover UseReplica Import Upgrade Adopt);
+counted!(VolumeAction: Snapshot Destroy Move Restore Failover UseReplica Import Upgrade Adopt Mirror);
 counted!(Depth: DataInSecondTarget RestoreAfterRotation RestoreAfterNamesake RestoreOfPrunedFiles RestoreWithNote RollbackAfterRotation
     DataRollbackAfterMigrations RevertedImageUpdate NewLeaderInOperation FailedOperation ExpiredData UndoneRestore
     FailoverInSync);

@@ -115,6 +115,17 @@ impl Cluster {
     pub fn of(engine: Engine, hosts: &[&str], layout: Layout) -> Self {
         let mut world = Self::single_of(engine, hosts);
         world.apply(SetReplicated::new(name("db"), Some(layout))).unwrap();
+        Self::around(world)
+    }
+
+    pub fn with_default_standby(hosts: &[&str]) -> Self {
+        let mut world = Self::single(hosts);
+        crate::protection::note_sites(&mut world, Some(Failover::Auto));
+        world.apply(Protect { owner: name("db") }).unwrap();
+        Self::around(world)
+    }
+
+    fn around(world: World) -> Self {
         let first = Disk { wal: vec![Record { timeline: 1, number: 0 }], ..Disk::default() };
         Self {
             hosts: world.state.hosts().map(|host| host.name.clone()).collect(),

@@ -1,5 +1,6 @@
 //! Replicated services, on simulated machines.
 
+mod default_standby;
 mod machines;
 mod older_disks;
 mod simulation;

@@ -21,11 +21,16 @@ fn seeds() -> std::ops::Range<u64> {
 
 /// Returns the cluster after the faults, or the commits that were lost.
 fn simulate(seed: u64, engine: Engine, layout: Layout, sabotage: Option<Sabotage>) -> Result<Cluster, Vec<u64>> {
+    let hosts = &["a/east", "b/west", "c/north", "d/east", "e/west"][..layout.members() + seed as usize % 3];
+    let mut cluster = Cluster::of(engine, hosts, layout);
+    cluster.sabotage = sabotage;
+    run_faults(seed, engine, cluster)
+}
+
+fn run_faults(seed: u64, engine: Engine, mut cluster: Cluster) -> Result<Cluster, Vec<u64>> {
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed.to_le_bytes(); 4].concat());
     let mut below = |limit: usize| random.next_u32() as usize % limit;
-    let hosts = &["a/east", "b/west", "c/north", "d/east", "e/west"][..layout.members() + seed as usize % 3];
-    let (mut cluster, has_two) = (Cluster::of(engine, hosts, layout), layout != Layout::Three);
-    cluster.sabotage = sabotage;
+    let (has_two, is_default) = (cluster.members().row.layout != Layout::Three, cluster.members().row.is_default);
     cluster.run(below(2) as u32 * 10);
     for _ in 0..STEPS {
         let host = cluster.hosts[below(cluster.hosts.len())].clone();
@@ -43,7 +48,7 @@ fn simulate(seed: u64, engine: Engine, layout: Layout, sabotage: Option<Sabotage
             13..15 => cluster.run(2),
             360..370 => cluster.resume(&host),
             370..378 if has_two => cluster.repeat_suspension(&host),
-            378 if has_two && engine == Engine::Postgres => {
+            378 if has_two && !is_default && engine == Engine::Postgres => {
                 let layout = [Layout::Two, Layout::Two, Layout::StrictTwo, Layout::Three][below(4)];
                 drop(cluster.world.apply_unchecked(SetReplicated::new(name("db"), Some(layout))));
             }
@@ -77,6 +82,16 @@ fn wipe_by_itself(cluster: &mut Cluster, host: &pontoon_model::HostName) {
 
 fn check(cluster: &Cluster) -> Result<(), Vec<u64>> {
     Some(cluster.lost()).filter(|lost| !lost.is_empty()).map_or(Ok(()), Err)
+}
+
+#[test]
+fn a_default_standby_loses_no_commit_beside_a_primary_that_was_never_restarted() {
+    for seed in seeds() {
+        let cluster = run_faults(seed, Engine::Postgres, Cluster::with_default_standby(&super::THREE_SITES));
+        let cluster = cluster.unwrap_or_else(|lost| panic!("seed {seed} loses the commits {lost:?}"));
+        let members = cluster.members();
+        assert!(members.is_settled() && cluster.is_identical(), "seed {seed} does not recover: {:?}", members.row);
+    }
 }
 
 /// Returns the planner's changes of all seeds.

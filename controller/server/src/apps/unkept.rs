@@ -37,6 +37,14 @@ pub(crate) fn written<'a>(
     reports.iter().flat_map(|report| &report.usage.observed).filter_map(of_servo).flatten()
 }
 
+/// The same without the loose files that have a volume already.
+pub(crate) fn not_adopted<'a>(
+    state: &'a State,
+    reports: &'a [ReportedUsage],
+) -> impl Iterator<Item = (&'a Servo, &'a Written)> {
+    written(state, reports).filter(|(servo, place)| !adoption::is_adopted(state, &servo.app, &place.path))
+}
+
 pub(crate) fn written_paths(state: &State, reports: &[ReportedUsage]) -> WrittenPaths {
     let reported = BTreeSet::from_iter(reports.iter().flat_map(|report| report.usage.observed.keys()));
     let is_awaited = |servo: &&Arc<Servo>| {

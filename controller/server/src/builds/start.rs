@@ -116,6 +116,7 @@ impl Builder {
         add_wishes(&mut detected, wanted)?;
         // Below this level nothing is compared.
         detected.settings.is_forced = wanted.force && state.feature_level() >= level::SAFE_DEFAULTS;
+        detected.settings.declines_replica &= state.feature_level() >= level::SECOND_COPIES;
         complete_settings(state, &mut detected)?;
         if detected.settings.service.is_none() && state.check_takes_settings(find_app(state, app)?).is_ok() {
             make_repeatable(&mut detected, source, wanted);

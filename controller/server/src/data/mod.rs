@@ -3,6 +3,7 @@
 pub mod backup;
 pub(crate) mod fork;
 pub(crate) mod links;
+pub(crate) mod protection;
 pub(crate) mod proxy;
 pub(crate) mod replication;
 pub(crate) mod rollback;
@@ -38,5 +39,7 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, copier: Copier) {
     runner.add(trash::Expiry(api.cluster.clone()));
     runner.add(volumes::adoption::checks::FileChecker(copier.clone()));
     runner.add(services::collations::CollationWatcher(copier.clone()));
+    runner.add(services::scripts::ScriptUpdater(api.clone()));
+    runner.add(protection::task::Protector(api.clone()));
     runner.add(copier);
 }

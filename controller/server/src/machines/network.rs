@@ -104,6 +104,18 @@ impl Graph {
         self.dialled_by.get(controller).into_iter().flat_map(BTreeMap::keys).filter(is_cut_off).collect()
     }
 
+    /// The shortest one between each two sites, in milliseconds. The name that sorts first comes first.
+    pub(crate) fn round_trips(&self, state: &State) -> Vec<(SiteName, SiteName, u32)> {
+        let mut shortest = BTreeMap::new();
+        for NetworkPath { from, to, round_trip_ms, .. } in self.shown(state).paths {
+            let Some(millis) = round_trip_ms.filter(|_| from.site != to.site) else { continue };
+            let pair = if from.site < to.site { (from.site, to.site) } else { (to.site, from.site) };
+            let known = shortest.entry(pair).or_insert(u32::MAX);
+            *known = (millis.round() as u32).min(*known);
+        }
+        shortest.into_iter().map(|((one, other), millis)| (one, other, millis)).collect()
+    }
+
     fn shown(&self, state: &State) -> Network {
         let sites: BTreeMap<Machine, &SiteName> = (state.controllers())
             .map(|row| ((MachineRole::Controller, row.name.to_string()), &row.site))

@@ -41,6 +41,7 @@ pub(crate) struct MachineReports {
     pub(crate) findings: BTreeMap<AppName, BTreeSet<pontoon_api::states::FindingCode>>,
     pub(crate) tag_checks: image_updates::TagChecks,
     pub(crate) network: Graph,
+    pub(crate) need_reboot: BTreeSet<pontoon_model::HostName>,
     /// Finding these needs the sealing keys.
     pub(crate) conflicts: Vec<Problem>,
 }
@@ -64,6 +65,7 @@ pub(crate) fn of_cluster(
 ) -> Vec<Problem> {
     let mut problems = controllers::all(&reports.controllers, this);
     problems.extend(hosts::all(state, now));
+    problems.extend(hosts::need_reboot(state, &reports.need_reboot));
     // If most controllers do not respond, the other machines may be connected to those.
     if controllers::spare_voters(&reports.controllers).is_some() {
         problems.extend(hosts::disconnected(state, &reports.agents));

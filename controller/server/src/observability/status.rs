@@ -87,6 +87,7 @@ async fn gather(api: &Api, state: &State) -> MachineReports {
     let unkept = crate::apps::unkept::reported(state, &usage);
     let written_paths = crate::apps::unkept::written_paths(state, &usage);
     let (written, findings) = (WrittenFiles::of(state, &usage), findings::problem::severe(state, &usage));
+    let need_reboot = usage.iter().filter(|one| one.usage.needs_reboot).map(|one| one.host.clone()).collect();
     let old_base_images = crate::apps::maintenance::old_base_images(usage);
     let mut responses: BTreeMap<AppName, RequestCounts> = BTreeMap::new();
     for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {
@@ -103,6 +104,7 @@ async fn gather(api: &Api, state: &State) -> MachineReports {
         written_paths,
         findings,
         tag_checks,
+        need_reboot,
         ..machines
     }
 }
@@ -129,6 +131,7 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
             timing_warning: api.consensus.timing().warning,
         };
         problems.extend(problems::of_cluster(state, reports, &this, now, api.acme_by_dns));
+        problems.extend(api.newest_version().problem());
         outages::problems::renew(api.gaps(), state, reports, now);
     }
     let is_visible = |problem: &Problem| match &problem.app {
@@ -168,6 +171,7 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
         problems_since: problems.iter().map(|problem| problem.since).collect(),
         problem_details: problems,
         image_updates: images.filter(|image| image.state == ImageState::Outdated).map(|image| image.app).collect(),
+        second_copies: crate::data::protection::summary(state),
     }
 }
 

@@ -84,7 +84,7 @@ impl Operator {
                 create::commands_like(&self.builder, state, service, original).await
             }
             Step::Update { service, how } => {
-                update::commands(&self.builder, state, service, how, volume_replica::wanted(state, service)).await
+                update::commands(&self.builder, state, service, how, volume_replica::declared(state, service)).await
             }
             Step::Link { app, links, replace, stage } => {
                 let change = ChangeLinks { set: links.clone(), unset: Vec::new(), replace: *replace, stage: *stage };

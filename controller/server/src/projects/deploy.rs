@@ -135,6 +135,8 @@ fn deploy_command(
         return Err(ApiError::conflict(format!("{} has just been changed; try again", wanted.project.name)));
     }
     let domains = plan.services.values().flat_map(|service| &service.domains);
+    let mut copies = wanted.project.copies;
+    copies.declines_replica &= state.feature_level() >= pontoon_core::level::SECOND_COPIES;
     Ok(command::DeployProject {
         near: domains.flat_map(|domain| pontoon_core::rules::domains::projects_near(state, domain)).collect(),
         project: wanted.project.name.clone(),
@@ -142,7 +144,7 @@ fn deploy_command(
         services: plan.services,
         variables: sealed(cluster, state, &wanted.project.name, &wanted.variables)?,
         local_variables: wanted.local_variables.clone(),
-        copies: wanted.project.copies,
+        copies,
         template: wanted.template.clone(),
     })
 }

@@ -48,6 +48,7 @@ use crate::history::History;
 use crate::latest_gaps::LatestGaps;
 use crate::leader::WaitReasons;
 use crate::network::Network;
+use crate::newest_version::NewestVersion;
 use crate::sessions::empty_databases::EmptyDatabases;
 use crate::sessions::requests::RequestStats;
 use crate::sessions::usage::UsageReports;
@@ -74,6 +75,7 @@ pub struct Api {
 struct Derived {
     empty_databases: EmptyDatabases,
     gaps: LatestGaps,
+    newest_version: NewestVersion,
     /// The token of `token_file`, accepted until it is committed.
     first_token: Option<Arc<ApiToken>>,
 }
@@ -82,12 +84,17 @@ impl Api {
     /// Shares `parts`.
     pub fn new(parts: ApiParts) -> Self {
         let first_token = parts.token.map(auth::first_token);
-        let derived = Derived { first_token, empty_databases: EmptyDatabases::default(), gaps: LatestGaps::default() };
+        let (empty_databases, gaps, newest_version) = Default::default();
+        let derived = Derived { first_token, empty_databases, gaps, newest_version };
         Self { parts: Arc::new((parts, derived)) }
     }
 
     pub(crate) fn gaps(&self) -> &LatestGaps {
         &self.parts.1.gaps
+    }
+
+    pub(crate) fn newest_version(&self) -> &NewestVersion {
+        &self.parts.1.newest_version
     }
 
     pub(crate) fn empty_databases(&self) -> &EmptyDatabases {

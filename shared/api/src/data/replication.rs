@@ -14,6 +14,9 @@ pub struct Replication {
     /// As in `SetReplicas`.
     #[serde(default)]
     pub strict: bool,
+    /// The cluster has added the standby by itself.
+    #[serde(default)]
+    pub is_default: bool,
     /// Whether the primary may have commits that no standby has.
     #[serde(default)]
     pub single_copy: bool,

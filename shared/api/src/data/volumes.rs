@@ -110,6 +110,9 @@ pub struct Replica {
     /// Whether it has every answered write, also if the host of the volumes cannot be asked.
     #[serde(default)]
     pub loses_nothing: bool,
+    /// The cluster has chosen it. It takes over by itself only with every answered write.
+    #[serde(default)]
+    pub is_default: bool,
 }
 
 /// Whether a replica gets each change at once.

@@ -33,7 +33,7 @@ use crate::builds::proposal::{AppSetUp, SetUpApp};
 use crate::builds::settings::{AppSettings, ChangeSettings, SettingsChanged};
 use crate::builds::{Build, DownloadSource, Source, StartBuild};
 use crate::changed::{Changed, ItemChanged};
-use crate::data::{backups, replication, services, trash, volumes};
+use crate::data::{backups, protection, replication, services, trash, volumes};
 use crate::machines::balancers::{Balancer, Route};
 use crate::machines::controllers::{Controller, MembershipChanged, TransferLeader, Upgrade};
 use crate::machines::hosts::{Host, MaintenanceWindow, NextToBalance};
@@ -513,6 +513,18 @@ generate::endpoints! {
         /// the progress.
         SetReplicas: PUT "/v1/apps/{app}/replicas", OwnApp,
             set_replicas(app: &AppName), body replication::SetReplicas => replication::ReplicasSet;
+        /// Whether data gets a second copy without asking, and which data has none yet.
+        ShowSecondCopies: GET "/v1/second-copies", Any,
+            show_second_copies() => protection::SecondCopies;
+        /// Turns second copies on or off for the apps and projects that have no setting of their own.
+        SetSecondCopies: PUT "/v1/second-copies", Admin,
+            set_second_copies(), body protection::SetSecondCopies => Changed;
+        /// Turns second copies on or off for the apps of a project that have no setting of their own.
+        SetProjectSecondCopies: PUT "/v1/projects/{project}/second-copies", ProjectAdmin,
+            set_project_second_copies(project: &ProjectName), body protection::SetSecondCopies => Changed;
+        /// Turns the second copy of an app, a database or a compose project on or off, and begins that change at once.
+        SetAppSecondCopies: PUT "/v1/apps/{app}/second-copies", OwnApp,
+            set_app_second_copies(app: &AppName), body protection::SetSecondCopies => Changed;
         /// Gives up the members of a replicated service that cannot be reached, and goes on with the one that is left. Commits may be lost.
         ForceFailover: POST "/v1/apps/{app}/replicas/force", AdminApp,
             force_failover(app: &AppName), body replication::ForceFailover => Changed;

@@ -306,6 +306,7 @@ impl Manifest {
             in_place: self.strategy().map(|strategy| strategy == Strategy::InPlace),
             volumes: self.volumes.all.clone(),
             replica: self.volumes.replica(),
+            declines_replica: self.volumes.declines_replica(),
             snapshots: (snapshots != usual || self.snapshots.every.is_some()).then_some(snapshots),
             service: self.service.clone(),
             health_command: self.health.command.clone(),

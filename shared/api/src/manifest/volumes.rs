@@ -19,6 +19,10 @@ impl VolumesSection {
         (self.replicas == Some(2)).then(|| self.failover.unwrap_or_default())
     }
 
+    pub(super) fn declines_replica(&self) -> bool {
+        self.replicas == Some(1)
+    }
+
     pub(super) fn check(&self) -> Result<(), String> {
         if self.replicas.is_some_and(|replicas| !(1..=2).contains(&replicas)) {
             return Err("replicas must be 1 or 2".into());

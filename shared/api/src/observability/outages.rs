@@ -129,6 +129,9 @@ pub struct Remedy {
     /// Ask for 2 replicas with `stream` instead of `change`, which has the next best for clients that do not know that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub streams: bool,
+    /// Turn its second copies on instead of `change`, as for `streams`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub turns_on_second_copies: bool,
 }
 
 /// The body of the request that makes the change.

@@ -44,6 +44,9 @@ pub struct Status {
     /// The apps whose tag has a newer image.
     #[serde(default)]
     pub image_updates: Vec<pontoon_model::AppName>,
+    /// For people: what happens to data when a site is lost. Null in a cluster with one site.
+    #[serde(default)]
+    pub second_copies: Option<String>,
 }
 
 impl Status {

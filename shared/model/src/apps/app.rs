@@ -79,6 +79,9 @@ pub struct App {
     pub dismissed: BTreeSet<String>,
     #[since(8)]
     pub files: crate::AppFiles,
+    /// Whether its data gets a second copy without asking. `None` leaves that to its project.
+    #[since(8)]
+    pub second_copies: Option<bool>,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
     #[since(9)]
@@ -115,6 +118,7 @@ impl App {
             files: crate::AppFiles::default(),
             settings: BTreeMap::new(),
             awaited_host: None,
+            second_copies: None,
             #[cfg(feature = "next-level")]
             note: String::new(),
         }

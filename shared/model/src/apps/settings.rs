@@ -188,6 +188,9 @@ pub struct ReleaseSettings {
     /// The `HEALTHCHECK` of its image, which must pass besides the usual check.
     #[since(8)]
     pub image_check: Option<String>,
+    /// Set with `[volumes] replicas = 1`.
+    #[since(8)]
+    pub declines_replica: bool,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the

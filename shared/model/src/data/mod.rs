@@ -5,6 +5,7 @@ pub mod backups;
 pub mod database_variables;
 pub mod dump;
 pub mod postgres_version;
+pub mod protection;
 pub mod readiness;
 pub mod replaced;
 pub mod replica;

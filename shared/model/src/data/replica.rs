@@ -50,7 +50,8 @@ pub struct Replica {
     pub took_secs: u32,
     /// Why the last update failed.
     pub error: Option<String>,
-    /// Whether every servo that may use the volumes stops without a lease.
+    /// Whether its source goes on alone only if the controllers say so. With an automatic failover that the app has
+    /// asked for, every servo that may use the volumes also stops without a lease.
     pub fenced: bool,
     #[since(8)]
     pub streaming: Streaming,

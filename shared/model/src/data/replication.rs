@@ -24,6 +24,12 @@ pub struct ReplicationRow {
     pub last_member: MemberId,
     #[since(6)]
     pub layout: Layout,
+    /// The cluster has added the standby by itself, and so disturbs the primary as little as it can.
+    #[since(8)]
+    pub is_default: bool,
+    /// The member that takes over again, after a switchover whose only purpose was to restart it.
+    #[since(8)]
+    pub returns_to: Option<MemberId>,
 }
 
 /// How many members a service has, and what it does without a standby.

@@ -336,6 +336,9 @@ pub enum VolumeAction {
     /// From feature level 8 on. The API shows only its operation.
     #[schemars(skip)]
     Adopt(crate::Adoption),
+    /// Stops all servos of the volumes, so that the next ones get a mirror. Otherwise like `Adopt`.
+    #[schemars(skip)]
+    Mirror,
 }
 
 impl VolumeAction {
@@ -366,6 +369,7 @@ impl fmt::Display for VolumeAction {
             Self::Upgrade { version, is_rehearsal: true, .. } => write!(f, "trying PostgreSQL {version} on a copy"),
             Self::Upgrade { version, .. } => write!(f, "moving to PostgreSQL {version}"),
             Self::Adopt(_) => f.write_str("moving written files into volumes"),
+            Self::Mirror => f.write_str("restarting to get a replica"),
         }
     }
 }
@@ -462,6 +466,9 @@ pub struct Copies {
     /// Whether the PostgreSQL in these volumes has indexes that were built with another version of a collation.
     #[since(7)]
     pub has_changed_collations: bool,
+    /// Whether the servos have started with a mirror that the cluster chose, so that a replica needs no restart.
+    #[since(8)]
+    pub has_default_mirror: bool,
 }
 
 /// How many snapshots are kept, and for how long. Lower numbers take effect only after the time for which the trash keeps things.

@@ -28,10 +28,13 @@ impl ProjectDeploy {
 }
 
 /// How the volumes of a project are copied.
+#[crate::wire]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopySettings {
     pub replica: Option<Failover>,
     pub snapshots: Option<SnapshotSchedule>,
+    #[since(8)]
+    pub declines_replica: bool,
 }
 
 /// What a deploy does for one service.

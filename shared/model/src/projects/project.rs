@@ -51,6 +51,9 @@ pub struct Project {
     /// Nothing may delete it, its apps or their data.
     #[since(7)]
     pub is_locked: bool,
+    /// As in [`crate::App::second_copies`]. `None` leaves it to the cluster.
+    #[since(8)]
+    pub second_copies: Option<bool>,
 }
 
 /// Limits of all apps and databases of a project together.
@@ -91,6 +94,7 @@ impl Project {
             id: crate::ProjectId::default(),
             has_name_since: 0,
             is_locked: false,
+            second_copies: None,
         }
     }
 

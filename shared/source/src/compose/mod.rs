@@ -219,7 +219,8 @@ fn copy_settings(mut node: Node, services: &[Service]) -> anyhow::Result<CopySet
     if let Some(service) = services.iter().find(is_pid_1).filter(|_| settings.replica == Some(Failover::Auto)) {
         bail!("automatic failover needs Pontoon's init to stop {}; remove `init: false`", service.name);
     }
-    Ok(CopySettings { replica: settings.replica, snapshots: settings.snapshots })
+    let pontoon_model::ReleaseSettings { replica, snapshots, declines_replica, .. } = settings;
+    Ok(CopySettings { replica, snapshots, declines_replica })
 }
 
 fn other_notes(mut top: Node, variables: &Variables) -> anyhow::Result<Vec<String>> {

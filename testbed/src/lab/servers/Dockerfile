@@ -8,7 +8,7 @@ RUN printf '%s\n' force-unsafe-io 'path-exclude=/usr/share/man/*' 'path-exclude=
     apt-utils ca-certificates curl dbus iproute2 iptables openssh-server procps python3 sudo systemd systemd-sysv \
  && apt-get clean \
  && apt-get install --yes --no-install-recommends --download-only --reinstall \
-    apparmor ca-certificates debootstrap docker.io git iproute2 minisign nftables pebble ufw \
+    apparmor ca-certificates debootstrap docker.io git iproute2 minisign nftables pebble ufw unattended-upgrades \
  && mkdir /opt/mirror && cd /opt/mirror && mv /var/cache/apt/archives/*.deb . && apt-ftparchive packages . >Packages \
  && rm -rf /etc/apt/sources.list.d/* /var/lib/apt/lists/* \
  && echo 'deb [trusted=yes] file:/opt/mirror ./' >/etc/apt/sources.list

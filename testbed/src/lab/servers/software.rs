@@ -68,7 +68,8 @@ pub(super) fn image(docker: Docker) -> Result<String> {
             &DOCKERFILE.replace("bookworm", "trixie").replace("docker.io", "docker.io docker-cli"),
         ),
         Docker::Installed => {
-            let install = "apt-get update && apt-get install --yes --no-install-recommends debootstrap docker.io git";
+            let install = "apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install --yes \
+                --no-install-recommends debootstrap docker.io git unattended-upgrades";
             images::build("server-with-docker", &format!("FROM {empty}\nRUN {install}\n"))
         }
     }

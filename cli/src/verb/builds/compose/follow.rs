@@ -45,6 +45,8 @@ pub(crate) async fn to_its_end(session: &Session, plan: &ProjectPlan) -> anyhow:
         [service.name.clone(), app.name.to_string(), or_none(app.live), or_none(service.url.as_ref())]
     });
     output::print(session.format, &apps, |_| table(["SERVICE", "APP", "LIVE", "URL"], rows))?;
+    let names = Vec::from_iter(plan.services.iter().map(|service| service.app.clone()));
+    crate::second_copies::warn_of_only_copies(&session.client, &names).await;
     Ok(id)
 }
 

@@ -103,7 +103,7 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
         (Some(kind), known.variable.to_owned(), None)
     };
     let variable = how.variable.unwrap_or(variable);
-    let mut service = CreateService {
+    let service = CreateService {
         project,
         kind,
         version,
@@ -118,7 +118,7 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
         attach: app.clone().map(|app| AttachTo { app, variable: variable.clone(), replace: how.replace }),
         ..CreateService::named(name.clone())
     };
-    offer_second_copy(session, &mut service).await?;
+    announce_second_copy(session, &service).await;
     let replicas = service.replicas;
     if let Some(app) = &app {
         wait::warn_of_unkept_files(&session.client, app, &Progress::start()).await;
@@ -136,20 +136,14 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
     Ok(output::print(session.format, &find(session, &name).await?, |_| done)?)
 }
 
-/// For a built-in kind, unless the command has chosen.
-async fn offer_second_copy(session: &Session, service: &mut CreateService) -> anyhow::Result<()> {
-    let has_chosen = service.replicas.is_some() || service.failover.is_some() || service.strict || service.stream;
-    let Some(kind) = service.kind.as_deref().and_then(|kind| Kind::named(kind).ok()).filter(|_| !has_chosen) else {
-        return Ok(());
-    };
-    let streams = kind.name == ServiceSettings::VALKEY
-        && session.client.send(call::show_status()).await?.feature_level >= CreateService::LEVEL_OF_STREAM;
-    let as_standby = streams || kind.name == ServiceSettings::POSTGRES;
-    if replicas::offer(session, &service.name, as_standby).await? {
-        (service.replicas, service.stream) = (Some(2), streams);
-        service.failover = (!as_standby).then_some(Failover::Auto);
+/// Unless the command has chosen its replicas.
+async fn announce_second_copy(session: &Session, service: &CreateService) {
+    if service.replicas.is_some() {
+        return;
     }
-    Ok(())
+    let standbys = u64::from(service.kind.as_deref() == Some(ServiceSettings::POSTGRES) && service.memory.is_none());
+    let cost = crate::second_copies::cost_of_new_app(&session.client, service.project.as_ref(), standbys).await;
+    cost.inspect(|cost| output::note(&format!("note: {cost}")));
 }
 
 /// As `pontoon db attach` does.

@@ -1,7 +1,5 @@
 //! `pontoon db replicas`, `pontoon db failover --force`, and the members in `pontoon db show`.
 
-use std::collections::BTreeSet;
-use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
@@ -14,7 +12,7 @@ use pontoon_api::states::{MemberRole, MemberState, ServiceState, Survives};
 use pontoon_model::{AppName, Failover};
 
 use super::{NameArg, find};
-use crate::confirm::{self, YesArg};
+use crate::confirm::YesArg;
 use crate::output::{self, or_none, table};
 use crate::progress::{self, Progress};
 use crate::session::Session;
@@ -93,25 +91,6 @@ pub(crate) async fn change(session: &Session, name: &AppName, wanted: &SetReplic
     })
 }
 
-/// Asks on a terminal whether a new database of a cluster with three sites is to have a second copy. Otherwise only says so.
-pub(super) async fn offer(session: &Session, name: &AppName, as_standby: bool) -> anyhow::Result<bool> {
-    // A member of a project may not list them.
-    let hosts = session.client.send(call::list_hosts()).await.unwrap_or_default();
-    if BTreeSet::from_iter(hosts.iter().map(|host| &host.site)).len() < 3 {
-        return Ok(false);
-    }
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        output::note(&format!(
-            "note: {name} does not survive the loss of its site; `pontoon protect {name}` changes that"
-        ));
-        return Ok(false);
-    }
-    confirm::agrees(&match as_standby {
-        true => format!("Give {name} a standby in a second site? That takes its memory and disk space again."),
-        false => format!("Give {name} a replica in a second site? That takes its disk space again."),
-    })
-}
-
 fn continues(name: &AppName) -> String {
     format!("the cluster continues to add replicas to {name}; see `pontoon db show {name}`")
 }
@@ -153,7 +132,7 @@ async fn until(
 }
 
 /// Returns when the service has all its members, and could fail over.
-pub(super) async fn until_replicated(session: &Session, name: &AppName) -> anyhow::Result<Service> {
+pub(crate) async fn until_replicated(session: &Session, name: &AppName) -> anyhow::Result<Service> {
     let (progress, began, mut last_fine) = (Progress::start(), Instant::now(), Instant::now());
     let mut is_settled = |service: &Service| {
         let replication = service.replication.as_ref().context("somebody has made it a single server again")?;

@@ -5,10 +5,7 @@ use pontoon_kit::clock;
 use pontoon_model::{RestorableRange, Timestamp};
 
 use crate::output::table;
-
-pub(crate) fn utc(time: Timestamp) -> String {
-    clock::rfc3339(time.0 / 1000)
-}
+pub(crate) use crate::output::utc;
 
 /// Rounded up, so that what is shown can be restored.
 pub(crate) fn utc_start(time: Timestamp) -> String {

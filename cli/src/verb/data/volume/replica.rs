@@ -73,8 +73,9 @@ pub(super) async fn fail_over(session: &Session, FailoverArgs { force, app, yes 
 }
 
 pub(crate) fn summary(data: &AppData) -> Option<String> {
-    let Replica { failover, host, synced_at, interval_secs, error, stream, stream_error, source_up, loses_nothing } =
-        data.replica.as_ref()?;
+    let Replica {
+        failover, host, synced_at, interval_secs, error, stream, stream_error, source_up, loses_nothing, ..
+    } = data.replica.as_ref()?;
     let state = match (host, synced_at) {
         (None, _) => "none yet".to_owned(),
         (Some(host), None) => format!("on {host}, making its first copy"),
@@ -154,6 +155,7 @@ mod tests {
     fn a_replica_that_the_app_has_left_behind_is_not_ready() {
         let copied = |stream| Replica {
             failover: Failover::Auto,
+            is_default: false,
             host: "west".parse().ok(),
             synced_at: Some(Timestamp(1)),
             interval_secs: 60,

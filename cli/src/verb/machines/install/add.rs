@@ -19,9 +19,11 @@ use super::package::PackageArgs;
 use super::ports::{self, WebPorts};
 use super::preflight::{Facts, Flag};
 use super::remote::Remote;
+use super::safety::{Safety, SafetyArgs};
 use super::token::{SetupToken, TOKEN_LIFE, contacts};
 use super::{
-    CONTINUES, Login, Machine, MachineArgs, Roles, about_base_domain, about_dashboard, listed, ready, save_context,
+    CONTINUES, Login, Machine, MachineArgs, Roles, about_base_domain, about_dashboard, costs, listed, ready,
+    save_context,
 };
 use crate::args::{Format, GlobalArgs};
 use crate::client::{Client, REST_PORT};
@@ -45,25 +47,44 @@ pub struct AddArgs {
     /// Create a new cluster even though you are logged in to one; --context names the login
     #[arg(long)]
     pub(super) new_cluster: bool,
+    /// Do not turn on the distribution's automatic security updates
+    #[arg(long)]
+    pub(super) no_security_updates: bool,
     #[command(flatten)]
     pub(super) ssh: Ssh,
 }
 
-pub(super) fn run(args: &AddArgs, global: &GlobalArgs) -> anyhow::Result<()> {
-    let context = global.context.as_deref();
-    if args.new_cluster || matches!(Context::choose(context), Err(ContextError::Missing { .. })) {
-        context.map(context::check_name).transpose().map_err(|error| Usage(error.to_string()))?;
-        return block_on(wait::unless_interrupted(create_cluster(args, context, global.output), CONTINUES));
-    }
-    Session::run(global, async |session| wait::unless_interrupted(join_cluster(session, args), CONTINUES).await)
+#[derive(Debug, Args)]
+pub struct AddCommand {
+    #[command(flatten)]
+    add: AddArgs,
+    #[command(flatten)]
+    safety: SafetyArgs,
 }
 
-async fn create_cluster(args: &AddArgs, context_name: Option<&str>, format: Format) -> anyhow::Result<()> {
+pub(super) fn run(AddCommand { add: args, safety }: &AddCommand, global: &GlobalArgs) -> anyhow::Result<()> {
+    let (context, safety) = (global.context.as_deref(), safety.checked()?);
+    if args.new_cluster || matches!(Context::choose(context), Err(ContextError::Missing { .. })) {
+        context.map(context::check_name).transpose().map_err(|error| Usage(error.to_string()))?;
+        return block_on(wait::unless_interrupted(create_cluster(args, &safety, context, global.output), CONTINUES));
+    }
+    Session::run(global, async |session| {
+        wait::unless_interrupted(join_cluster(session, args, &safety), CONTINUES).await
+    })
+}
+
+async fn create_cluster(
+    args: &AddArgs,
+    safety: &Safety,
+    context_name: Option<&str>,
+    format: Format,
+) -> anyhow::Result<()> {
     let options = &args.machine;
     let roles = options.roles_of_first()?;
     // Before there is a token to lose.
     context::Contexts::load(&context::Contexts::default_path()?)?;
-    let remote = Remote::inspect(&args.ssh, &args.address, &[], options.timeout).await?;
+    let mut remote = Remote::inspect(&args.ssh, &args.address, &[], options.timeout).await?;
+    remote.wants_security_updates = !args.no_security_updates;
     let facts = &remote.facts;
     facts.check_system()?;
     let mut machine = facts.machine(options.name.as_ref(), options.site.as_ref())?;
@@ -103,6 +124,10 @@ async fn create_cluster(args: &AddArgs, context_name: Option<&str>, format: Form
     })?;
     store_address(&client, &machine, &args.address).await?;
     drop(progress);
+    let session = Session::with_client(client, format);
+    safety.set_up(&session).await?;
+    safety.ask_for_the_rest(&session).await?;
+    let client = session.client;
     let dashboard = match format {
         Format::Json => None,
         _ => Some(about_dashboard(&client, &login.url).await?),
@@ -121,7 +146,7 @@ pub(super) fn read_report<T: DeserializeOwned>(said: &str) -> anyhow::Result<T> 
     serde_json::from_str(json).context("cannot read the output of `pontoon setup`")
 }
 
-async fn join_cluster(session: &Session, args: &AddArgs) -> anyhow::Result<()> {
+async fn join_cluster(session: &Session, args: &AddArgs, safety: &Safety) -> anyhow::Result<()> {
     let (client, options) = (&session.client, &args.machine);
     let base_domain = client.send(call::show_status()).await?.base_domain;
     options.check_base_domain(&base_domain)?;
@@ -133,6 +158,11 @@ async fn join_cluster(session: &Session, args: &AddArgs) -> anyhow::Result<()> {
         output::note(&format!("the cluster now has five sites, so {fifth} gets a controller too"));
         let (fifth, _) = join(client, args, fifth, None).await.context("the cluster is left with four controllers")?;
         output::note(&fifth.up_message());
+    }
+    safety.set_up(session).await?;
+    // The command that has created the cluster is being repeated.
+    if client.send(call::list_hosts()).await?.len() == 1 {
+        safety.ask_for_the_rest(session).await?;
     }
     report(client, &machine, ports, &base_domain, None, session.format).await
 }
@@ -147,7 +177,8 @@ pub(super) async fn join(
 ) -> anyhow::Result<(Machine, WebPorts)> {
     let timeout = args.machine.timeout;
     let grpc: Vec<String> = contacts(client).await?.into_iter().map(|one| one.grpc).collect();
-    let remote = Remote::inspect(&args.ssh, address, &grpc, timeout).await?;
+    let mut remote = Remote::inspect(&args.ssh, address, &grpc, timeout).await?;
+    remote.wants_security_updates = !args.no_security_updates;
     let facts = &remote.facts;
     facts.check_system()?;
     remote.check_cluster(client).await?;
@@ -179,6 +210,9 @@ pub(super) async fn join(
         timeout,
     );
     arguments.extend(ports.options());
+    if known.is_empty() && machine.has(MachineRole::Agent) {
+        costs::announce(client, &machine.site, facts.round_trip_ms()).await?;
+    }
     let progress = Progress::start();
     remote.install(package.as_ref(), &machine, &progress).await?;
     let joined = async {

@@ -63,7 +63,10 @@ if [ $# -gt 0 ] && has bash; then
     for address; do
         host=$(echo "${address%:*}" | tr -d '[]')
         # shellcheck disable=SC2016 # bash expands them
-        if timeout 4 bash -c ': <"/dev/tcp/$0/$1"' "$host" "${address##*:}" 2>/dev/null; then exit 0; fi
+        if timeout 4 bash -c 'from=${EPOCHREALTIME/[.,]} && : <"/dev/tcp/$0/$1" &&
+            echo "round-trip-us $((${EPOCHREALTIME/[.,]} - from))"' "$host" "${address##*:}" 2>/dev/null; then
+            exit 0
+        fi
     done
     echo "has no-route"
 fi

@@ -3,6 +3,7 @@
 //! Every step looks at what the machine has already, so the same command continues after an interruption.
 
 mod add;
+mod costs;
 #[cfg(feature = "server")]
 mod itself;
 mod layout;
@@ -13,6 +14,7 @@ mod ready;
 mod remote;
 mod remove;
 pub(super) mod rescue;
+mod safety;
 #[cfg(feature = "server")]
 pub(super) mod setup;
 mod token;
@@ -50,7 +52,7 @@ type Roles = BTreeSet<MachineRole>;
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Install Pontoon on a machine over SSH and add it to the cluster; the first one creates the cluster
-    Add(Box<add::AddArgs>),
+    Add(Box<add::AddCommand>),
     /// Drain a machine, remove all its roles from the cluster, and uninstall Pontoon from it
     Remove(remove::RemoveArgs),
     /// Create a token for `pontoon setup --join`, for a machine that you do not reach over SSH

@@ -92,6 +92,11 @@ impl Facts {
         self.all("has").any(|found| found == word)
     }
 
+    /// How long a connection to a controller took.
+    pub(super) fn round_trip_ms(&self) -> Option<u32> {
+        self.one("round-trip-us").parse::<u32>().ok().map(|micros| micros.div_ceil(1000))
+    }
+
     /// As Debian calls it.
     pub(super) fn architecture(&self) -> &str {
         match self.one("architecture") {

@@ -22,6 +22,7 @@ pub(super) struct Remote {
     route: Route,
     pub(super) address: Destination,
     pub(super) facts: Facts,
+    pub(super) wants_security_updates: bool,
     /// Of each step.
     timeout: Duration,
 }
@@ -38,7 +39,7 @@ impl Remote {
         let script = ssh::as_root(INSPECT, &controllers.iter().map(String::as_str).collect::<Vec<_>>());
         let facts =
             Facts::new(&address.to_string(), route.ssh.feed_script(address, &script, Input::None, timeout).await?);
-        Ok(Self { route, address: address.clone(), facts, timeout })
+        Ok(Self { route, address: address.clone(), facts, wants_security_updates: true, timeout })
     }
 
     /// Refuses a machine that belongs to another cluster than `client`'s.
@@ -91,6 +92,16 @@ impl Remote {
             let installed = self.script(INSTALL, &["--docker"], Input::None).await;
             installed
                 .with_context(|| format!("{name} has Pontoon, but no Docker, so it got no new role: {CONTINUES}"))?;
+        }
+        // Only once, so that an admin may remove them again.
+        if self.wants_security_updates && !self.facts.has(Flag::Key) {
+            progress.now(&format!("turning on security updates on {name}"));
+            progress.step(&match self.script(INSTALL, &["--updates"], Input::None).await {
+                Ok(said) => format!("{name}: {}", said.lines().last().unwrap_or_default()),
+                Err(error) => {
+                    format!("warning: {name} gets no automatic security updates; set them up there: {error:#}")
+                }
+            });
         }
         if !machine.roles.is_empty() {
             progress.now(&format!("starting {} on {name}", listed(&machine.roles, ", ")));

@@ -1,6 +1,7 @@
 //! The feature level in an upgrade: whether it is high enough, what raises it, and whether there is a way back.
 
 use anyhow::ensure;
+use pontoon_api::data::protection::SecondCopies;
 use pontoon_api::{Upgrade, call};
 use pontoon_model::{OLDEST_LEVEL, version};
 
@@ -38,12 +39,17 @@ pub(super) fn check_way_back<'a>(
     Ok(())
 }
 
+const COPIES: &str = "From level 8 on, all data in a cluster with several sites gets a second copy. Existing apps get \
+    it in the maintenance window, one at a time, and those with volumes restart once. `pontoon protect` shows what \
+    that costs, and `pontoon protect --cluster --off` turns it off once the level has risen.";
+
 pub(super) async fn finalize(session: &Session) -> anyhow::Result<()> {
     let before = session.client.send(call::check_upgrade()).await?.feature_level;
     session.client.send(call::finalize_upgrade()).await?;
     let after = session.client.send(call::check_upgrade()).await?;
     let text = |after: &Upgrade| match after.feature_level {
         level if level == before => format!("the feature level is already {level}"),
+        level if before < SecondCopies::LEVEL => format!("raised the feature level from {before} to {level}\n{COPIES}"),
         level => format!("raised the feature level from {before} to {level}"),
     };
     Ok(output::print(session.format, &after, text)?)
@@ -55,7 +61,8 @@ pub(super) fn pending(cluster: &Upgrade) -> Option<String> {
     (supported > now).then(|| {
         format!(
             "Until the feature level rises, in a day, `pontoon upgrade --back` can return to a version that reads \
-             level {now}, and new features wait. `pontoon upgrade --finalize` raises it to {supported} now."
+             level {now}, and new features wait. `pontoon upgrade --finalize` raises it to {supported} now.{}",
+            if now < SecondCopies::LEVEL { format!("\n{COPIES}") } else { String::new() }
         )
     })
 }

@@ -190,7 +190,7 @@ impl Comparison<'_> {
         if app.failover.is_some() && app.replicas.is_none() {
             self.refuse(&["failover"], "failover needs replicas = 2");
         }
-        self.replicas(Phase::Releases, app.wanted_replicas(), now.wanted_replicas());
+        self.replicas(Phase::Releases, app.wanted_replicas(), now.wanted_replicas(), now.has_default_copy);
     }
 }
 

@@ -80,14 +80,22 @@ impl Comparison<'_> {
             let what = format!("install {}", extensions.join(", "));
             self.change(&["extensions"], Phase::Databases, what, AppChange::AddExtensions(extensions));
         }
-        self.replicas(Phase::Databases, database.wanted_replicas(), now.wanted_replicas());
+        self.replicas(Phase::Databases, database.wanted_replicas(), now.wanted_replicas(), now.has_default_copy);
     }
 
-    pub(super) fn replicas(&mut self, phase: Phase, wanted: Option<SetReplicas>, now: Option<SetReplicas>) {
+    pub(super) fn replicas(
+        &mut self,
+        phase: Phase,
+        wanted: Option<SetReplicas>,
+        now: Option<SetReplicas>,
+        has_default_copy: bool,
+    ) {
         let layout = |one: &SetReplicas| (one.replicas, one.strict, one.stream);
         let (layout_now, failover) = now.as_ref().map_or(((1, false, false), None), |now| (layout(now), now.failover));
         let failover = Some(failover.unwrap_or_default());
-        let is_other = |wanted: &SetReplicas| layout(wanted) != layout_now || differs(&wanted.failover, &failover);
+        let is_other = |wanted: &SetReplicas| {
+            has_default_copy || layout(wanted) != layout_now || differs(&wanted.failover, &failover)
+        };
         let Some(wanted) = wanted.filter(is_other) else { return };
         let what = format!("keep its data in {}", if wanted.replicas == 1 { "one place" } else { "several sites" });
         let what = what + &with_replicas(Some(wanted.replicas));

@@ -32,27 +32,34 @@ impl State {
                 self.check_replicable(app, *layout)?;
                 self.add_replication(app, *layout);
             }
-            (Some(row), true) if row.layout != *layout => {
+            (Some(row), true) if row.layout != *layout || row.is_default => {
                 if let Some(data) = self.volumes_of(app) {
                     let memory = volumes::loader_size(self, app).memory;
                     replication::check_room(self, app, &data.host, memory, *layout)?;
                 }
                 row.members.values().for_each(|member| self.touch_assignment(&member.host));
-                self.put_replication(ReplicationRow { layout: *layout, ..ReplicationRow::clone(&row) });
+                let row = ReplicationRow::clone(&row);
+                self.put_replication(ReplicationRow { layout: *layout, is_default: false, returns_to: None, ..row });
             }
-            (Some(row), false) => {
-                let is_single = row.term.stage == Stage::Single;
-                if !is_single && !(Members { state: self, row: &row }).is_serving() {
-                    return Err(Rejected::conflict(format!(
-                        "{app} is not serving, so it is not known which member has all commits; see `pontoon db show {app}`"
-                    )));
-                }
-                self.dissolve_members(app, "the service became a single server");
-                self.remove_replication(app);
+            (_, true) => {}
+            (_, false) => {
+                self.remove_members(app)?;
+                self.keep_single_copy(app)?;
             }
-            _ => {}
         }
         Ok(Reply::Done)
+    }
+
+    pub(crate) fn remove_members(&mut self, app: &AppName) -> Result<(), Rejected> {
+        let Some(row) = self.replication_of(app) else { return Ok(()) };
+        if row.term.stage != Stage::Single && !(Members { state: self, row }).is_serving() {
+            return Err(Rejected::conflict(format!(
+                "{app} is not serving, so it is not known which member has all commits; see `pontoon db show {app}`"
+            )));
+        }
+        self.dissolve_members(app, "the service became a single server");
+        self.remove_replication(app);
+        Ok(())
     }
 
     pub(crate) fn add_replication(&mut self, app: &AppName, layout: Layout) {
@@ -65,11 +72,13 @@ impl State {
             members: Default::default(),
             last_member: MemberId(0),
             layout,
+            is_default: false,
+            returns_to: None,
         });
     }
 
     /// A service that is being created has no release yet.
-    fn check_replicable(&self, app: &AppName, layout: Layout) -> Result<(), Rejected> {
+    pub(crate) fn check_replicable(&self, app: &AppName, layout: Layout) -> Result<(), Rejected> {
         if let Some(other) = self.standby_of(app).or(self.primary_of(app)) {
             return Err(Rejected::conflict(format!(
                 "{app} replicates asynchronously with {other}; promote or destroy the standby first"
@@ -133,6 +142,7 @@ impl State {
             since,
             why,
             members: Default::default(),
+            returns_to: None,
             ..ReplicationRow::clone(&row)
         });
     }
@@ -219,8 +229,13 @@ impl State {
                 row.term.protection = Protection::Resuming { since };
                 row.term.revision += 1;
             }
-            Change::HandOver { why } => (row.term.stage, row.why) = (Stage::HandingOver, Some(why.clone())),
+            Change::HandOver { why } => {
+                let is_restart = (Members { state: self, row: &row }).only_restarts_primary();
+                row.returns_to = (row.is_default && is_restart && row.returns_to.is_none()).then_some(row.term.primary);
+                (row.term.stage, row.why) = (Stage::HandingOver, Some(why.clone()));
+            }
             Change::Depose { why } => {
+                row.returns_to.take_if(|_| before.stage != Stage::HandingOver);
                 (row.term.stage, row.term.epoch, row.why) = (Stage::Electing, index, Some(why.clone()))
             }
             Change::Elect { member, fork, timeline } => {
@@ -236,6 +251,8 @@ impl State {
                 };
             }
         }
+        let leads = |id: MemberId| id == row.term.primary && row.term.stage == Stage::Protected;
+        row.returns_to = row.returns_to.filter(|id| row.members.contains_key(id) && !leads(*id));
         if (row.term.stage, row.term.epoch) != (before.stage, before.epoch) {
             row.since = now;
         }

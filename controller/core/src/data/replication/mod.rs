@@ -15,7 +15,7 @@ use pontoon_model::{
     ServoStatus, SiteName, Stage, Standing, WalPosition, Zone,
 };
 
-use super::{recovery, volumes};
+use super::{protection, recovery, volumes};
 use crate::outcome::Rejected;
 use crate::placement;
 use crate::state::State;
@@ -164,8 +164,26 @@ impl<'a> Members<'a> {
 
     /// Whether it has exactly its members, all well, and none is about to be replaced.
     pub fn is_settled(self) -> bool {
-        let is_final = |(_, member): (_, &'a Member)| self.is_well(member) && !member.standalone;
-        self.can_fail_over() && self.row.members.len() == self.row.layout.members() && self.all().all(is_final)
+        let is_final = |(_, member): (_, &'a Member)| self.is_well(member) && !self.is_provisional(member);
+        let is_complete = self.row.members.len() == self.row.layout.members();
+        self.can_fail_over() && is_complete && self.all().all(is_final) && self.returning_member().is_none()
+    }
+
+    /// Whether its servo is that of the single server, and is to be replaced. Nobody has asked for a default standby,
+    /// so its primary keeps its connections.
+    fn is_provisional(self, member: &Member) -> bool {
+        member.standalone && !self.row.is_default
+    }
+
+    /// Whether a switchover would have no other reason than a new servo for the primary.
+    fn only_restarts_primary(self) -> bool {
+        let is_outdated = |primary| !plan::servos::is_current(self, primary);
+        self.row.primary().is_some_and(|primary| is_outdated(primary) && !plan::servos::must_hand_over(self, primary))
+    }
+
+    /// The standby that is to be the primary again, as it was before its restart.
+    fn returning_member(self) -> Option<&'a Member> {
+        self.row.members.get(&self.row.returns_to?).filter(|member| !plan::servos::must_hand_over(self, member))
     }
 
     pub fn survives(self) -> Survives {
@@ -225,7 +243,9 @@ impl<'a> Members<'a> {
         let memory = volumes::loader_size(self.state, app).memory;
         let mut hosts = fitting(self.state, app, memory, first, self.row.layout)?;
         hosts.retain(|host| !is_taken(host));
-        let best = hosts.into_iter().min_by_key(|host| (kept.contains(&host.site), is_home(self.state, host)));
+        let distance = |host: &Host| protection::distance(self.state, first.map(|first| &first.site), &host.site);
+        let rank = |host: &Host| (kept.contains(&host.site), is_home(self.state, host), distance(host));
+        let best = hosts.into_iter().min_by_key(|host| rank(host));
         best.ok_or_else(|| format!("no host without a member has room for {app}"))
     }
 }

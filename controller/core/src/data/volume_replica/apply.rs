@@ -49,7 +49,8 @@ impl State {
             ReplicaStep::Stream { id, event } => return self.advance_stream(app, *id, event).map(|()| Reply::Done),
             ReplicaStep::Failed { generation, why } => Replica { error: Some(why.clone()), ..of(generation)? },
             ReplicaStep::Remove { generation } => {
-                let kept = if of(generation)?.synced_at.is_some() { KEPT_AFTER_REMOVAL } else { Duration::ZERO };
+                let is_kept = of(generation)?.synced_at.is_some() && !super::takes_needed_room(self, app);
+                let kept = if is_kept { KEPT_AFTER_REMOVAL } else { Duration::ZERO };
                 self.discard_replica(app, "it was a replica", Some(now.plus(kept)));
                 return Ok(Reply::Done);
             }

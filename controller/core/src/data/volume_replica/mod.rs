@@ -5,17 +5,18 @@ pub mod setting;
 pub mod stream;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, Failover, Host, HostName, HostState, Replica, Servo, Streaming, Takeover, Timestamp, VolumeAction,
-    VolumesRow,
+    AppName, CopiesRow, Failover, Host, HostName, HostState, MemoryBytes, Replica, Servo, Streaming, Takeover,
+    Timestamp, VolumeAction, VolumesRow,
 };
 
 use super::commands::ReplicaStep;
-use super::{recovery, volumes};
+use super::{protection, recovery, volumes};
 use crate::outcome::Rejected;
-use crate::placement::is_automatic;
+use crate::placement::{self, is_automatic};
 use crate::state::State;
 
 /// A replica whose host is down for this long is replaced, if there is another host for it.
@@ -25,10 +26,25 @@ const MOST_LOST: Duration = Duration::from_secs(10 * 60);
 
 /// `None` if the app is to have no replica. A replicated PostgreSQL service has its members instead.
 pub fn wanted(state: &State, app: &AppName) -> Option<Failover> {
+    declared(state, app).or_else(|| {
+        let has_mirror = protection::has_mirror(state, app) && state.replication_of(app).is_none();
+        state.releases_with_volumes(app).next().filter(|_| has_mirror)?;
+        protection::failover(state, app)
+    })
+}
+
+/// The replica that its source or a person has asked for.
+pub fn declared(state: &State, app: &AppName) -> Option<Failover> {
     state
         .releases_with_volumes(app)
         .find_map(|release| release.settings.replica)
         .filter(|_| state.replication_of(app).is_none())
+}
+
+/// Whether the cluster has chosen the replica. Such a one takes over by itself only with every answered write, so its
+/// app needs no lease.
+pub fn is_default(state: &State, app: &AppName) -> bool {
+    declared(state, app).is_none() && wanted(state, app).is_some()
 }
 
 /// How far a replica has got that somebody has asked for.
@@ -76,7 +92,8 @@ pub fn is_failing_over(state: &State, app: &AppName) -> bool {
 
 /// See [`Replica::fenced`].
 fn is_fenced(state: &State, app: &AppName) -> bool {
-    wanted(state, app) == Some(Failover::Auto) && state.volume_users(app).all(|servo| is_leased(state, servo))
+    wanted(state, app) == Some(Failover::Auto)
+        && (is_default(state, app) || state.volume_users(app).all(|servo| is_leased(state, servo)))
 }
 
 /// The replica, if it is one of the volumes as they are now.
@@ -107,10 +124,19 @@ pub fn new_host(state: &State, row: &VolumesRow) -> Result<HostName, Rejected> {
         return Err(Rejected::conflict("no host in another site is up, has room, and runs this version of Pontoon"));
     }
     let hosts = volumes::of_architecture(hosts, volumes::data_architecture(state, &row.app), &row.app)?;
-    let replicas = |host: &Host| {
-        state.copies().filter(|row| row.copies.replica.as_ref().is_some_and(|one| one.host == host.name)).count()
+    let replicas_on = |host: &Host| {
+        let is_there = |other: &&Arc<CopiesRow>| other.copies.replica.as_ref().is_some_and(|one| one.host == host.name);
+        Vec::from_iter(state.copies().filter(is_there).map(|other| &other.app))
     };
-    Ok(hosts.into_iter().min_by_key(|host| replicas(host)).expect("there is one").name.clone())
+    // All that this site loses at once must fit there.
+    let is_crowded = |host: &Host| {
+        let site_of = |app: &AppName| Some(&state.host(&state.volumes_of(app)?.host)?.site);
+        let others = replicas_on(host).into_iter().filter(|app| **app != row.app && site_of(app) == site);
+        let needed = others.chain([&row.app]).map(|app| volumes::total_memory(state, app)).sum::<MemoryBytes>();
+        state.protection().sites.failover.is_some() && placement::free(state, host) < needed
+    };
+    let rank = |host: &Host| (is_crowded(host), protection::distance(state, site, &host.site), replicas_on(host).len());
+    Ok(hosts.into_iter().min_by_key(|host| rank(host)).expect("there is one").name.clone())
 }
 
 /// Whether a replica is to be added or removed now. One that is of use is never given up while the volumes' host is down.
@@ -137,8 +163,16 @@ pub fn next_step(state: &State, app: &AppName, now: Timestamp) -> Option<Replica
                 && other_host().is_some()
         }
     };
-    (row.is_none() || current(state, app).is_none() || is_misplaced)
+    (row.is_none() || current(state, app).is_none() || is_misplaced || (is_up && takes_needed_room(state, app)))
         .then_some(ReplicaStep::Remove { generation: replica.generation })
+}
+
+/// Whether a replica that nobody has asked for is on a nearly full disk that running apps write to.
+fn takes_needed_room(state: &State, app: &AppName) -> bool {
+    let host = current(state, app).and_then(|replica| state.host(&replica.host));
+    let is_needed = |host: &Host| state.servos().any(|servo| servo.host == host.name && servo.desired.is_run());
+    is_default(state, app)
+        && host.is_some_and(|host| host.state == HostState::Up && host.is_low_on_disk() && is_needed(host))
 }
 
 /// The replica that should be updated now.
@@ -172,7 +206,8 @@ pub fn usable<'a>(state: &'a State, app: &AppName, how: Takeover, now: Timestamp
     }
     volumes::hosts_for(state, app, volumes::total_memory(state, app), Some(&replica.host), None)?;
     let age = now.since(synced_at);
-    let awaits_stream = !matches!(replica.streaming, Streaming::Off | Streaming::Unavailable { .. });
+    let awaits_stream =
+        is_default(state, app) || !matches!(replica.streaming, Streaming::Off | Streaming::Unavailable { .. });
     match how {
         Takeover::Planned if !state.host_is(&row.host, HostState::Up) => refused(format!(
             "{} is down, so its last writes cannot be copied; make sure that it is off, and add --force",

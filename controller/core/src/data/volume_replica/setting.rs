@@ -8,8 +8,12 @@ use crate::state::State;
 
 impl State {
     pub(crate) fn set_volume_replica(&mut self, SetVolumeReplica { app: name, replica }: &SetVolumeReplica) -> Outcome {
-        let app = App { replica: *replica, ..self.app_or_reject(name)? };
+        self.app_or_reject(name)?;
         let live = changeable_release(self, name, *replica)?.clone();
+        if replica.is_none() {
+            self.keep_single_copy(name)?;
+        }
+        let app = App { replica: *replica, ..self.app_or_reject(name)? };
         if live.settings.replica == *replica {
             self.put_app(app);
             return Ok(Reply::Done);

@@ -7,6 +7,7 @@ use pontoon_model::{AppName, Hold, HostName, MirrorOrders, Replica, StreamOrders
 
 use super::{current, is_failing_over, is_fenced};
 use crate::data::commands::StreamEvent;
+use crate::data::protection;
 use crate::level::STREAMS;
 use crate::outcome::Rejected;
 use crate::state::State;
@@ -18,7 +19,7 @@ pub fn orders(state: &State, app: &AppName) -> Option<MirrorOrders> {
     let mut servos = state.apps_of_owner(app).into_iter().flat_map(|app| state.servos_of(app));
     let asks_for_replica = servos.any(|servo| {
         let release = state.release(&servo.app, servo.release).filter(|_| servo.host == row.host);
-        release.is_some_and(|release| release.settings.replica.is_some())
+        release.is_some_and(|release| release.settings.replica.is_some() || protection::has_mirror(state, app))
     });
     let has_replica = state.copies_of(app).is_some_and(|copies| copies.replica.is_some());
     let is_mirrored = has_replica || (asks_for_replica && state.replication_of(app).is_none());

@@ -18,9 +18,8 @@ impl State {
             return;
         };
         let app = &self.data_owner(app).clone();
-        if !crate::placement::is_automatic(&release) {
-            self.unfence(app);
-        }
+        let are_new = self.volumes_of(app).is_none_or(|row| row.volumes.is_empty());
+        let are_unused = are_new || self.volume_users(app).all(|servo| servo.host != *host);
         let new = || VolumesRow { app: app.clone(), host: host.clone(), volumes: Default::default() };
         let mut row = self.volumes.get(app).map_or_else(new, |row| VolumesRow::clone(row));
         let (known, generation, created_at) = (row.volumes.len(), self.header.index, self.header.time);
@@ -36,6 +35,11 @@ impl State {
         }
         if row.volumes.len() > known {
             self.replace_volumes(app, Some(row));
+        }
+        self.choose_mirror(app, &release, are_unused);
+        let is_default = release.settings.replica.is_none() && crate::data::volume_replica::is_default(self, app);
+        if !crate::placement::is_automatic(&release) && !is_default {
+            self.unfence(app);
         }
     }
 

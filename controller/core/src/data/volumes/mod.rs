@@ -22,14 +22,17 @@ use pontoon_model::{
 };
 
 use super::commands::StartVolumeTask;
-use super::{adoption, rescue, volume_replica, wal_archive};
+use super::{adoption, protection, rescue, volume_replica, wal_archive};
+use crate::level::HOURLY_SNAPSHOTS;
 use crate::outcome::Rejected;
 pub use crate::placement::total_memory;
 use crate::placement::{self, Refusal, RunsOn, Want, groups};
 use crate::state::State;
 use crate::state::progress::has_started;
 
-/// The first snapshot comes early, so that new data is not without a copy for a whole day.
+/// New data gets a copy at once, if there is another place for it.
+const FIRST_COPY: Duration = Duration::from_secs(30);
+/// Most apps are set up by then, and should not wait for the schedule.
 const FIRST_SNAPSHOT: Duration = Duration::from_secs(5 * 60);
 /// The dump of a large database and its test take hours, for which the hourly snapshots of other apps cannot wait.
 const SNAPSHOT_HOLDS_UP_OTHERS: Duration = Duration::from_secs(10 * 60);
@@ -42,11 +45,18 @@ const FIRST_BACKOFF: Duration = Duration::from_mins(5);
 /// The planner places the servos of an app within this time after a move.
 const PLACED_WITHIN: Duration = Duration::from_secs(3);
 
-pub fn schedule(state: &State, app: &AppName) -> SnapshotSchedule {
+fn own_schedule(state: &State, app: &AppName) -> Option<SnapshotSchedule> {
     let mut live = state.apps_of_owner(app).into_iter().filter_map(|app| state.live_release(app));
-    live.find_map(|release| release.settings.snapshots).unwrap_or_else(|| {
-        // Each backup of a service is a full copy.
-        let is_hourly = state.backups().is_some_and(|row| row.is_hourly) && state.service(app).is_none();
+    live.find_map(|release| release.settings.snapshots)
+}
+
+pub fn schedule(state: &State, app: &AppName) -> SnapshotSchedule {
+    own_schedule(state, app).unwrap_or_else(|| {
+        let is_hourly = match state.feature_level() >= HOURLY_SNAPSHOTS {
+            // Its WAL is archived all the time.
+            true => !wal_archive::has_base_backups(state, app),
+            false => state.backups().is_some_and(|row| row.is_hourly) && state.service(app).is_none(),
+        };
         let usual = SnapshotSchedule::default();
         SnapshotSchedule { every_secs: if is_hourly { 3600 } else { usual.every_secs }, ..usual }
     })
@@ -98,6 +108,7 @@ pub fn missing_host<'a>(state: &'a State, app: &AppName) -> Option<&'a HostName>
         VolumeAction::Snapshot | VolumeAction::Destroy | VolumeAction::Import { .. } | VolumeAction::Upgrade { .. } => {
             [source, None]
         }
+        VolumeAction::Mirror => [source, None],
         VolumeAction::Move { to } => [source, to.as_ref()],
         VolumeAction::Restore { to, .. } => [None, to.as_ref()],
         VolumeAction::Adopt(adoption) => [None, adoption.to.as_ref()],
@@ -119,7 +130,8 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
         Some(last) => last.at.plus(every),
         None => row.volumes.values().map(|volume| volume.created_at).min()?.plus(every.min(FIRST_SNAPSHOT)),
     };
-    let next_snapshot = due_for_target(state, row, now).map_or(scheduled, |due| due.min(scheduled));
+    let early = [due_for_target(state, row, now), due_while_new(state, row, now)];
+    let next_snapshot = early.into_iter().flatten().fold(scheduled, Ord::min);
     // Also for an app that sleeps or only runs jobs. A standby has the data of its primary.
     let is_used = state.releases_with_volumes(app).next().is_some() && !state.awaits_rescue(row);
     let needs_snapshot = is_used
@@ -151,6 +163,21 @@ pub(crate) fn backs_off(state: &State, app: &AppName, action: &VolumeAction, now
     let has_returned = host.is_some_and(|host| host.registered_at > last.at);
     let failures = if has_returned { 1 } else { copies.failures(action).count() as u32 };
     now.since(last.at) < pontoon_model::backoff(failures, FIRST_BACKOFF, 64 * FIRST_BACKOFF)
+}
+
+/// The first copy of new volumes, and the snapshot that follows it.
+fn due_while_new(state: &State, row: &VolumesRow, now: Timestamp) -> Option<Timestamp> {
+    let created_at = row.volumes.values().map(|volume| volume.created_at).min()?;
+    let is_wanted = state.feature_level() >= HOURLY_SNAPSHOTS && protection::is_on(state, &row.app);
+    match state.copies_of(&row.app).and_then(|copies| copies.snapshots.last()) {
+        _ if !is_wanted => None,
+        None => (has_settled(state, &row.app, now) && is_apart(state, row, &snapshot_place(state, row)))
+            .then(|| created_at.plus(FIRST_COPY)),
+        Some(last) => {
+            let second = created_at.plus(FIRST_SNAPSHOT);
+            (last.number == 1 && !last.is_requested && last.base.is_none() && last.at < second).then_some(second)
+        }
+    }
 }
 
 /// When the backup target should get what it lacks. Only an empty new volume waits; all other data goes there at once.

@@ -19,7 +19,8 @@ impl State {
             packages: settings.runtime.iter().flat_map(Runtime::packages).map(str::to_owned).collect(),
             memory,
             cpu,
-            has_replicas: self.replication_of(name).is_some() || volume_replica::wanted(self, name).is_some(),
+            has_replicas: self.replication_of(name).is_some_and(|row| !row.is_default)
+                || volume_replica::declared(self, name).is_some(),
             variables: variables.cloned().collect(),
         })
     }

@@ -11,6 +11,7 @@ use pontoon_model::{
 use crate::data::commands::NoteDamaged;
 use crate::data::volumes;
 use crate::data::wal_archive::apply::forget_unused_histories;
+use crate::level::HOURLY_SNAPSHOTS;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -37,6 +38,7 @@ impl State {
         let (base, mut kept) = (snapshot.base.map(|base| self.described_base(app, base)), BTreeSet::new());
         let has_files = snapshot.dump_of.is_none() || base.is_some();
         let architecture = volumes::data_architecture(self, app).filter(|_| has_files).cloned();
+        let keeps_daily_dumps = self.feature_level() >= HOURLY_SNAPSHOTS && volumes::own_schedule(self, app).is_none();
         let (service, postgres) = (self.service_setup(app), self.version_to_record(app));
         self.change_copies(app, |copies| {
             copies.retention = is_recorded.then_some(retention);
@@ -61,6 +63,9 @@ impl State {
                 retention.keep as usize,
             ));
             kept.extend(thinned(&copies.snapshots, retention.days, snapshot.at));
+            if keeps_daily_dumps {
+                kept.extend(daily_dumps(&copies.snapshots, retention.keep as usize));
+            }
         });
         if !self.predates_rules() {
             self.change_copies(app, |copies| {
@@ -143,6 +148,14 @@ fn retained(snapshots: &[VolumeSnapshot], keep: usize) -> BTreeSet<u32> {
         [newest.clone().find(is_verified), regular.clone().find(is_verified), newest.clone().find(has_dumps)];
     let kept = regular.take(keep).chain(first_bases.take(keep)).chain(verified.into_iter().flatten());
     kept.map(|snapshot| snapshot.number).collect()
+}
+
+/// The numbers of the first good dump of each of the last `days` with one. Hourly ones alone would span only hours.
+fn daily_dumps(snapshots: &[VolumeSnapshot], days: usize) -> Vec<u32> {
+    let dumps = snapshots.iter().filter(|one| one.dump_of.is_some() && one.base.is_none() && one.is_intact());
+    let scheduled = Vec::from_iter(dumps.filter(|one| !one.is_requested));
+    let by_day = scheduled.chunk_by(|one, other| one.at.0 / DAY == other.at.0 / DAY);
+    by_day.rev().take(days).map(|of_day| of_day[0].number).collect()
 }
 
 /// Updates [`Copies::held_until`] after a snapshot was added.

@@ -12,7 +12,7 @@ use pontoon_model::{
 
 use crate::apps::lifecycle::nothing_live;
 use crate::data::commands::{AdvanceVolumeTask, BeginImport, StartVolumeTask, TaskStep};
-use crate::data::{older_volumes, recovery, volume_replica, volumes, wal_archive};
+use crate::data::{older_volumes, protection, recovery, volume_replica, volumes, wal_archive};
 use crate::level::{LOCKS_FOLLOW_DATA, STORED_STATE};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::placement::{self, RunsOn, Want};
@@ -170,6 +170,7 @@ impl State {
                 });
             }
             VolumeAction::Adopt(adoption) => return self.checked_adoption(app, adoption).map(VolumeAction::Adopt),
+            VolumeAction::Mirror => protection::check(self, app, protection::Change::Mirror)?,
         }
         Ok(action.clone())
     }
@@ -342,6 +343,11 @@ impl State {
             TaskStep::Found(hosts) => self.note_found(adoption_in(&task)?, hosts),
             TaskStep::AddVolumes => self.add_adopted_volumes(adoption_in(&task)?)?,
             TaskStep::Adopted(hosts) => self.finish_adoption(adoption_in(&task)?, hosts),
+            TaskStep::Mirrored => {
+                self.check_halted(app, &task)?;
+                self.set_default_mirror(app, protection::failover(self, app).is_some());
+                self.end_volume_task(app, None);
+            }
             TaskStep::Rehearsed(rehearsal) => {
                 self.note_task_result(app, task.id, StepResult::Rehearsed(*rehearsal));
                 self.end_volume_task(app, None);
@@ -389,10 +395,14 @@ impl State {
         }
         let fails_over =
             self.volume_task(app).is_some_and(|task| matches!(task.action, VolumeAction::UseReplica { .. }));
+        let restarts = self.volume_task(app).is_some_and(|task| task.action == VolumeAction::Mirror);
         // A group stops as one.
         let servos = self.apps_of_owner(app).into_iter().flat_map(|app| self.servos_of(app));
         let stopping = servos.filter(|servo| self.uses_volumes(servo) || is_at_home(self, servo));
         for servo in stopping.cloned().collect::<Vec<_>>() {
+            if restarts && servo.one_off.is_none() && servo.status.is_up() {
+                self.change_files(&servo.app, |files| files.is_restarting = true);
+            }
             // A drain would wait a minute for the balancer of the lost site.
             match servo.one_off.is_some() || fails_over && self.host_is(&servo.host, HostState::Lost) {
                 true => self.stop_servo_now(&servo),

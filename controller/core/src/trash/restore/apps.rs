@@ -76,7 +76,8 @@ impl State {
         for row in ports.values().filter(|row| row.app == *name) {
             note(&format!("port {}", row.port), self.add_port(&same_port(row)));
         }
-        if let Some(row) = replication.get(name) {
+        // The cluster adds a default standby again by itself.
+        if let Some(row) = replication.get(name).filter(|row| !row.is_default) {
             note(&"its replicas", self.restore_replicas(name, row.layout));
         }
         let is_own = |app: &Option<AppName>| app.as_ref() == Some(name);

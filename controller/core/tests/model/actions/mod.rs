@@ -87,6 +87,10 @@ pub const THEMES: &[Theme] = themes! {
     new_app_with_volume create_database set_replicas set_volume_replica => set_replicas set_volume_replica use_replica
         rotate_password remove_database restore restore lose_host force_primary mend_hosts mend_hosts drain_host
         wait_minutes drill upgrade_database stream_to_standby;
+    // Second copies that nobody has asked for.
+    new_app_with_volume create_database note_sites protect => protect protect protect note_sites set_second_copies
+        new_app_with_volume set_replicas set_volume_replica use_replica lose_host mend_hosts mend_hosts drain_host
+        remove_database restore restore_snapshot update_database rotate_password wait_minutes;
     // Volumes and snapshots.
     create_project new_app_with_volume wait_minutes => snapshot restore_snapshot move_volumes import_volume
         remove_volume prune prune purge restore restore remove_app new_app_with_volume change_schedule wait_minutes

@@ -58,6 +58,24 @@ pub fn set_volume_replica(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> 
     cluster.send(SetVolumeReplica { app, replica })
 }
 
+pub fn note_sites(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let failover = dice.of(&[Some(Failover::Auto), Some(Failover::Auto), Some(Failover::Manual), None]);
+    cluster.send(NoteSites { sites: Sites { failover, ..Sites::default() } })
+}
+
+pub fn set_second_copies(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let app = ProtectionScope::App(volume_owner(cluster, dice)?);
+    let (of, is_on) = (dice.of(&[app.clone(), app, ProtectionScope::Cluster]), dice.of(&[true, true, false]));
+    cluster.send(SetSecondCopies { of, is_on })
+}
+
+pub fn protect(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
+    let owners = cluster.state.volumes().map(|row| &row.app);
+    let lacking = owners.filter(|owner| pontoon_core::data::protection::needed(&cluster.state, owner).is_some());
+    let owner = dice.named(lacking)?.clone();
+    cluster.send(Protect { owner })
+}
+
 pub fn use_replica(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
     let app = app_where(cluster, dice, |state, app| volume_replica::current(state, app).is_some())?;
     let how = dice.of(&[Takeover::Planned, Takeover::Forced]);

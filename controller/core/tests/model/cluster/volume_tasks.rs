@@ -81,7 +81,8 @@ impl Cluster {
                 self.archive(app);
             }
             VolumeAction::Import { volume, .. } => volumes = [volume.clone()].into(),
-            VolumeAction::Failover { .. } | VolumeAction::UseReplica { .. } | VolumeAction::Adopt(_) => {}
+            VolumeAction::Failover { .. } | VolumeAction::UseReplica { .. } => {}
+            VolumeAction::Adopt(_) | VolumeAction::Mirror => {}
         }
         self.leader.attempts.insert(task.id, Attempt::Halting { since: self.now, volumes });
         self.step(app, TaskStep::Halt)
@@ -95,6 +96,7 @@ impl Cluster {
             VolumeAction::Upgrade { .. } => {
                 self.copy_volumes(app, &self.state.volumes_of(app)?.host.clone(), task.attempt)?;
             }
+            VolumeAction::Mirror => return self.step(app, TaskStep::Mirrored),
             VolumeAction::Move { to } => self.copy_volumes(app, to.as_ref()?, task.attempt)?,
             VolumeAction::UseReplica { how: Takeover::Planned, .. } => {
                 let replica = volume_replica::current(&self.state, app)?.clone();

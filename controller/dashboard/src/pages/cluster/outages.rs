@@ -1,6 +1,7 @@
 //! What a failure of a site or host would do, and who reaches whom.
 
 use pontoon_api::SetScale;
+use pontoon_api::data::protection::SetSecondCopies;
 use pontoon_api::data::replication::SetReplicas;
 use pontoon_api::observability::outages::{Gap, Outage, RemedyChange};
 use pontoon_api::states::{GapKind, Survival};
@@ -73,6 +74,10 @@ fn remedy(gap: &Gap) -> Markup {
             RemedyChange::Scale(scale) => {
                 form(Endpoint::SetScale).hidden("servos", scale.count.unwrap_or_default()).dialog(format!("{remedy}."))
             }
+            RemedyChange::Replicas(wanted) if remedy.turns_on_second_copies => {
+                let restart = if wanted.failover.is_some() { " It restarts once." } else { "" };
+                form(Endpoint::SetAppSecondCopies).hidden("second_copies", true).dialog(format!("{remedy}.{restart}"))
+            }
             RemedyChange::Replicas(wanted) => form(Endpoint::SetReplicas)
                 .hidden("stream", remedy.streams)
                 .hidden("failover", if wanted.failover.is_some() && !remedy.streams { "auto" } else { "" })
@@ -93,6 +98,10 @@ async fn protect(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     if let Some(count) = form.number("servos")? {
         form.send(call::set_scale(&app, &SetScale { count: Some(count), ..SetScale::default() })).await?;
         return done(Tab::Scaling.of(&app), "The second servo is starting");
+    }
+    if form.is_on("second_copies") {
+        form.send(call::set_app_second_copies(&app, &SetSecondCopies { enabled: true })).await?;
+        return done("/", "The copy has begun");
     }
     form.send(call::set_replicas(
         &app,

@@ -32,6 +32,7 @@ fn remedy(problem: &Problem) -> Markup {
         }
         NoLeader
         | MigrationPending
+        | NewerVersion
         | ControllerDown
         | ControllerDiskLow
         | ControllerLagging
@@ -40,9 +41,8 @@ fn remedy(problem: &Problem) -> Markup {
         | ControllerDiverged
         | ControllerNotVoting => ui::offer(Endpoint::ListControllers, "/hosts#controllers", "Open the controllers"),
         SiteRelaysQuorum | ServosUnreachable => ui::offer(Endpoint::ShowNetwork, "/network", "Check the network"),
-        HostSuspect | HostLost | HostDockerDown | HostFirewallFlushed | HostDiskLow | HostPortsOpen | HostCloned => {
-            ui::offer(Endpoint::ListHosts, format!("/hosts/{}", problem.subject), "Open the host")
-        }
+        HostSuspect | HostLost | HostDockerDown | HostFirewallFlushed | HostDiskLow | HostPortsOpen | HostCloned
+        | HostNeedsReboot => ui::offer(Endpoint::ListHosts, format!("/hosts/{}", problem.subject), "Open the host"),
         DelegationBroken | NameHasOneSite => ui::offer(Endpoint::ShowBaseDomain, "/https/dns", "Check the DNS"),
         BalancerDisconnected | DnsFailoverFailing => {
             ui::offer(Endpoint::ListBalancers, "/hosts#balancers", "Open the balancers")

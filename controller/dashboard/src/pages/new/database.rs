@@ -1,13 +1,12 @@
 //! A new database.
 
-use std::collections::BTreeSet;
-
 use pontoon_api::data::services::{AttachTo, CreateService, Kind};
 use pontoon_model::ServiceSettings;
 
 use crate::pages::data::service::kind_name;
 use crate::pages::operations;
 use crate::pages::prelude::*;
+use pontoon_model::ProjectName;
 
 pub(super) fn routes() -> Routes {
     vec![("/new/database", get(ask).post(create))]
@@ -15,12 +14,12 @@ pub(super) fn routes() -> Routes {
 
 async fn ask(api: Api) -> Answer<Markup> {
     let hosts = api.send(call::list_hosts()).await.if_allowed()?;
-    let sites = BTreeSet::from_iter(hosts.iter().flatten().map(|host| &host.site));
+    let cost = api.send(call::show_second_copies()).await?.cost_of_new_app(&ProjectName::of_other_apps(), 0);
     let copies = [("1", "One"), ("2", "Two, in different sites"), ("3", "Three, only for PostgreSQL")];
-    let copies = Field::select("replicas", "Copies", copies).value(if sites.len() >= 3 { 2 } else { 1 }).hint(
-        "With two or more, PostgreSQL survives the loss of a site and loses no commit, and Valkey at most a second. \
-         The others get a replica of their volume.",
-    );
+    let copies = Field::select("replicas", "Copies", copies).or_none("Automatic").hint(match cost {
+        Some(cost) => format!("Automatic: {cost}. A standby of PostgreSQL also takes its memory again."),
+        None => "Automatic: it gets a second copy once there is another site, unless those are turned off.".to_owned(),
+    });
     let form = Form::new(Endpoint::CreateService, visit::path(), "Create").hidden("app", visit::query().raw("app"));
     let form =
         form.fields([Field::select("kind", "Kind", Kind::ALL.map(|kind| (kind.name, kind_name(kind.name)))).wide()]);
@@ -43,7 +42,7 @@ async fn ask(api: Api) -> Answer<Markup> {
 async fn create(form: Submitted) -> Answer<Done> {
     let kind = Kind::named(form.raw("kind")).map_err(|why| Failure::of_field("kind", why))?;
     let variable = form.text("variable").unwrap_or_else(|| kind.variable.to_owned());
-    let replicas = form.optional("replicas")?.filter(|count| *count != 1);
+    let replicas = form.optional("replicas")?;
     let stream = kind.name == ServiceSettings::VALKEY
         && replicas == Some(2)
         && form.send(call::show_status()).await?.feature_level >= CreateService::LEVEL_OF_STREAM;

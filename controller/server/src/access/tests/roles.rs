@@ -90,6 +90,7 @@ fn body(endpoint: Endpoint) -> Option<Value> {
         Endpoint::SetUpApp => json!({"app": "shop"}),
         Endpoint::DeployTemplate => json!({"source": "none", "template": "none"}),
         Endpoint::SetMember => json!({"role": "viewer"}),
+        Endpoint::SetProjectSecondCopies | Endpoint::SetAppSecondCopies => json!({"enabled": true}),
         Endpoint::LockProject => json!({"locked": false}),
         Endpoint::EnterCode | Endpoint::DisableTotp => json!({"code": "1"}),
         Endpoint::EnableTotp => json!({"secret": "A", "code": "1"}),

@@ -113,6 +113,11 @@ pub(super) fn of(endpoint: Endpoint) -> Option<&'static str> {
         EnableExtension => "start enabling an extension in {app}",
         RotatePassword => "start rotating the password of {app}",
         ImportService => "start importing a dump into {app}",
+        SetSecondCopies => "[{.enabled=true}turn on|{.enabled=false}turn off|change] second copies",
+        SetProjectSecondCopies => {
+            "[{.enabled=true}turn on|{.enabled=false}turn off|change] the second copies of the project {project}"
+        }
+        SetAppSecondCopies => "[{.enabled=true}turn on|{.enabled=false}turn off|change] the second copy of {app}",
         SetReplicas => "change the number of replicas of {app}[ to {.replicas}]",
         ForceFailover => "force a failover of {app}",
         Backup => "download a backup of the cluster",

@@ -14,6 +14,7 @@ pub(crate) fn replication(state: &State, app: &AppName, usage: &[ReportedUsage])
     Some(Replication {
         replicas: members.row.layout.members() as u32,
         strict: members.row.layout == Layout::StrictTwo,
+        is_default: members.row.is_default,
         single_copy: members.row.term.protection.has_single_copy(),
         epoch: members.row.term.epoch,
         reason: members.row.why.clone(),

@@ -88,10 +88,11 @@ pub(crate) async fn set_replicas(
 ) -> ApiResult<Applied<ReplicasSet>> {
     volume_replica::setting::check_no_group(&state, &app)?;
     find_app(&state, &app)?;
-    let of_volumes = volume_replica::wanted(&state, &app);
+    let of_volumes = volume_replica::declared(&state, &app);
+    let is_postgres = state.service(&app).is_some_and(|service| service.kind == ServiceSettings::POSTGRES);
     // Asking for two copies again must not turn their automatic failover off.
     if body.replicas == 2 && !body.stream {
-        body.failover = body.failover.or(of_volumes);
+        body.failover = body.failover.or(volume_replica::wanted(&state, &app).filter(|_| !is_postgres));
     }
     let service = state.live_release(&app).and_then(|release| release.settings.service.as_ref());
     let Some(service) = service else {
@@ -108,7 +109,7 @@ pub(crate) async fn set_replicas(
     let replicated = set.replicated;
     let mut then = None;
     let first = if replicas.of_volumes() != of_volumes && !replicated {
-        Vec::from_iter(has_members.then(|| set.into()))
+        Vec::from_iter((has_members || replicas == Replicas::None).then(|| set.into()))
     } else if body.stream && (!service.is_current() || of_volumes.is_some()) {
         if let Some(row) = state.volumes_of(&app) {
             check_room(&state, &app, &row.host, volumes::total_memory(&state, &app), Layout::Two)?;

@@ -6,6 +6,7 @@ use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::{MemberRole, MemberState, ServiceState};
 use pontoon_core::State;
+use pontoon_core::data::protection::turns;
 use pontoon_core::data::replication::{Members, Survives, is_home};
 use pontoon_model::{AppName, Engine, HostState, Layout, Stage};
 
@@ -16,7 +17,10 @@ pub(crate) fn all(state: &State, app: &AppName) -> Vec<Problem> {
     let is_running = |_: &_| services::state_of(state, app) != ServiceState::Stopped;
     let Some(row) = state.replicated(app).filter(is_running) else { return Vec::new() };
     let members = Members { state, row };
-    let worst = not_serving(members).or_else(|| no_failover(members)).or_else(|| shared_site(members));
+    // Nobody waits for it, and `not_protected` reports one that takes long.
+    let is_new = turns::is_copying(state, app, state.time());
+    let worst = not_serving(members).or_else(|| no_failover(members).filter(|_| !is_new));
+    let worst = worst.or_else(|| shared_site(members));
     [worst, behind(members), unreachable(members), out_of_memory(members), ignored_settings(members)]
         .into_iter()
         .flatten()

@@ -184,8 +184,9 @@ async fn set_up(
     if let Some(host) = parts.host {
         commands.push(command::PlaceVolumes { app: app.clone(), host }.into());
     }
-    if let Replicas::Members(layout) = replicas_of(body)? {
-        commands.push(command::SetReplicated::new(app.clone(), Some(layout)).into());
+    let layout = replicas_of(body)?.layout();
+    if layout.is_some() || body.replicas == Some(1) {
+        commands.push(command::SetReplicated::new(app.clone(), layout).into());
     }
     if let Some(scale) = parts.scale {
         commands.push(set_scale(app, scale).into());

@@ -71,7 +71,7 @@ pub(crate) async fn update(
     Path(name): Path<AppName>,
     Json(body): Json<UpdateService>,
 ) -> ApiResult<Applied<Build>> {
-    let replica = api.cluster.feed.look(|state| volume_replica::wanted(state, &name));
+    let replica = api.cluster.feed.look(|state| volume_replica::declared(state, &name));
     let update = update::Update { service: &name, how: &body, replica, first: Vec::new(), then: None };
     let Applied { index, body: operation } = update::start(&Builder::of(&api), &caller, key, update).await?;
     let build = operation.begun.first().and_then(|begun| begun.build);

@@ -8,6 +8,7 @@ pub(crate) mod import;
 pub(crate) mod password;
 pub(crate) mod problems;
 mod recipes;
+pub(crate) mod scripts;
 pub(crate) mod update;
 pub(crate) mod urls;
 
@@ -73,7 +74,12 @@ pub(crate) fn state_of(state: &State, name: &AppName) -> ServiceState {
         return if is_building || app.deployment.is_some() { ServiceState::Creating } else { ServiceState::Failed };
     };
     if let Some(row) = state.replicated(name).filter(|_| app.scale_of(process).count.total() > 0) {
-        return if (Members { state, row }).is_serving() { ServiceState::Ready } else { ServiceState::Waiting };
+        let members = Members { state, row };
+        return if members.is_serving() || (row.is_default && members.is_adopting()) {
+            ServiceState::Ready
+        } else {
+            ServiceState::Waiting
+        };
     }
     match state.servos_of(name).filter(|servo| servo.process == *process).min_by_key(|servo| servo.desired) {
         Some(servo) => state.servo_word(servo).into(),

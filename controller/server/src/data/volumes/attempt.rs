@@ -56,6 +56,7 @@ impl Attempt<'_> {
                 return Err(io::Error::other("no host was chosen"));
             }
             VolumeAction::Upgrade { is_rehearsal, .. } => self.upgrade(&state, row()?, *is_rehearsal).await?,
+            VolumeAction::Mirror => self.halt().await.map(|()| TaskStep::Mirrored)?,
             VolumeAction::Adopt(adoption) => self.adopt(adoption).await?,
             VolumeAction::Failover { lossless } => self.fail_over(&state, *lossless).await?,
         };

@@ -59,7 +59,9 @@ pub(crate) fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData 
     let out_of_reach = leftovers.iter_mut().filter(|one| restorable::obstacle(state, &one.location.place).is_some());
     out_of_reach.for_each(|one| one.saved_as = None);
     // Clients of 1.1 could not read the whole answer.
-    let is_known = |action: &VolumeAction| !matches!(action, VolumeAction::Upgrade { .. } | VolumeAction::Adopt(_));
+    let is_known = |action: &VolumeAction| {
+        !matches!(action, VolumeAction::Upgrade { .. } | VolumeAction::Adopt(_) | VolumeAction::Mirror)
+    };
     ended.retain(|task| is_known(&task.action));
     let task = task.filter(|task| is_known(&task.action));
     let task =

@@ -70,6 +70,7 @@ pub(crate) async fn start(
         VolumeAction::Import { .. }
             | VolumeAction::Upgrade { .. }
             | VolumeAction::Adopt(_)
+            | VolumeAction::Mirror
             | VolumeAction::UseReplica { how: Takeover::Automatic, .. }
     ) {
         return Err(ApiError::invalid("only the cluster starts this task"));

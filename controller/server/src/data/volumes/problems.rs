@@ -6,7 +6,7 @@ use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
-use pontoon_core::data::{recovery, restorable, volume_replica, volumes};
+use pontoon_core::data::{protection, recovery, restorable, volume_replica, volumes};
 use pontoon_kit::clock;
 use pontoon_model::{
     App, AppName, Failover, HostState, Leftover, Loss, Place, Replica, SavedAs, Takeover, Timestamp, VolumeAction,
@@ -214,13 +214,17 @@ fn writes_lost(leftovers: &[Leftover], app: &AppName) -> Option<Problem> {
 /// With a backup target, the problems of a rescue take its place.
 fn no_remote_snapshot(state: &State, row: &VolumesRow) -> Option<Problem> {
     let VolumesRow { app, host, .. } = row;
-    (state.backups().is_none() && volumes::has_only_local_snapshots(state, row)).then(|| {
-        let message =
-            format!("it has no snapshot outside {host}, where its volumes are, so losing that host loses its data");
-        let step = match volumes::is_apart(state, row, &volumes::snapshot_place(state, row)) {
+    let has_other_place = volumes::is_apart(state, row, &volumes::snapshot_place(state, row));
+    let mut snapshots = state.copies_of(app).into_iter().flat_map(|copies| &copies.snapshots);
+    let has_copy = snapshots.any(|snapshot| volumes::is_apart(state, row, &snapshot.location.place));
+    let gets_none = !has_other_place && !has_copy && !row.volumes.is_empty() && protection::is_on(state, app);
+    (state.backups().is_none() && (gets_none || volumes::has_only_local_snapshots(state, row))).then(|| {
+        let step = match has_other_place {
             true => format!("run `pontoon volume snapshot --app {app}`"),
-            false => "add a host, or set a backup target with `pontoon backup set`".to_owned(),
+            false => "set a backup target with `pontoon backup set`, or add a host".to_owned(),
         };
+        let message =
+            format!("it has no snapshot outside {host}, where its data is, so losing that host loses all of it");
         Problem::of_app(Warning, Kind::NoRemoteSnapshot, app, message).next_step(step)
     })
 }

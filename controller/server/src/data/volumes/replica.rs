@@ -151,5 +151,6 @@ pub(crate) fn describe(state: &State, app: &AppName) -> Option<volumes::Replica>
         stream,
         stream_error,
         loses_nothing: replica.is_some_and(Replica::is_lossless),
+        is_default: volume_replica::is_default(state, app),
     })
 }

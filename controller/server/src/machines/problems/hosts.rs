@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind, Severity};
 use pontoon_core::State;
-use pontoon_model::{Host, HostState, Timestamp};
+use pontoon_model::{Host, HostName, HostState, Timestamp};
 
 const CHECK_AGENT: &str = "check its network and `systemctl status pontoon-agent` there";
 
@@ -34,6 +34,15 @@ pub(crate) fn disconnected(state: &State, connected: &BTreeSet<String>) -> impl 
     state.hosts_that_belong().filter(is_missing).map(|host| {
         let what = "is not connected to any controller: the state of its servos is unknown";
         problem(Warning, Kind::HostSuspect, host, what).next_step(CHECK_AGENT)
+    })
+}
+
+pub(crate) fn need_reboot(state: &State, reported: &BTreeSet<HostName>) -> impl Iterator<Item = Problem> {
+    let hosts = reported.iter().filter_map(|name| state.host(name)).filter(|host| host.state == HostState::Up);
+    hosts.map(|host| {
+        let what = "has installed updates that take effect only after a reboot";
+        problem(Warning, Kind::HostNeedsReboot, host, what)
+            .next_step(format!("run `pontoon host reboot {}`", host.name))
     })
 }
 

@@ -5,7 +5,7 @@ use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::states::GapKind;
 use pontoon_core::State;
 use pontoon_core::data::recovery::DataCopy;
-use pontoon_core::data::volume_replica;
+use pontoon_core::data::{protection, volume_replica};
 use pontoon_core::what_if::outage::Effect;
 use pontoon_model::{AppName, Engine, Failover, HostState, Layout, ProcessName, Replica, ServiceSettings, Timestamp};
 
@@ -51,7 +51,7 @@ pub(super) fn gap_of(
         }
         Effect::LosesVolumes { copy, why } => {
             let what = format!("{}{}", recovery(state, app, copy.as_ref(), now), because(why));
-            (GapKind::Data, Critical, what, can_be_protected(state, app).then(|| protection(state, app, failure)))
+            (GapKind::Data, Critical, what, can_be_protected(state, app).then(|| step_to_failover(state, app, failure)))
         }
         Effect::ElectsPrimary if state.engine_of(app) == Engine::Valkey => {
             let what = "pauses until its standby has taken over, and loses up to a second of writes, except those \
@@ -154,13 +154,22 @@ pub(super) fn can_be_protected(state: &State, app: &AppName) -> bool {
 }
 
 /// What would make it fail over by itself.
-fn protection(state: &State, app: &AppName, failure: &Failure<'_>) -> String {
+fn step_to_failover(state: &State, app: &AppName, failure: &Failure<'_>) -> String {
     let group = state.group_named(app);
     match state.service(app) {
         _ if group.is_some_and(|project| project.pinned_to().is_some()) => {
             "its grants tie it to its host; `pontoon backup set` keeps its snapshots elsewhere".into()
         }
         _ if volume_replica::check_sites(state, app).is_err() => join("a host", "agent", failure),
+        _ if protection::is_declined(state, app) => "remove `replicas = 1` from its file, and deploy it again".into(),
+        _ if let Some(change) = protection::needed(state, app)
+            && let Err(obstacle) = protection::check(state, app, change) =>
+        {
+            format!("it gets a second copy when that is possible: {}", obstacle.message)
+        }
+        _ if volume_replica::is_default(state, app) && state.protection().sites.failover != Some(Failover::Auto) => {
+            format!("for an automatic failover, {}", join("a controller", "controller", failure))
+        }
         _ if volume_replica::wanted(state, app) == Some(Failover::Auto) => {
             format!("see `pontoon volume show --app {app}`")
         }

@@ -18,7 +18,7 @@ use axum::extract::State as Context;
 use axum::response::Response;
 use pontoon_api::Controller;
 use pontoon_api::observability::outages::EndedDrill;
-use pontoon_api::observability::outages::{Gap, Outage, Outages};
+use pontoon_api::observability::outages::{Gap, Outage, Outages, Remedy};
 use pontoon_api::problems::Problem;
 use pontoon_api::problems::Severity::{self, Critical};
 use pontoon_api::states::{ControllerRole, GapKind};
@@ -162,16 +162,19 @@ fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Fai
         if reports.written.has(app) && gap.kind == GapKind::Servos {
             return Gap { next_step: None, ..gap };
         }
-        let Some(remedy) = remedies::of(state, app, effect, &reports.volumes) else { return gap };
-        Gap {
-            next_step: Some(format!("`pontoon protect {app}` gives it {}", remedy.what)),
-            remedy: Some(remedy),
-            ..gap
-        }
+        with_remedy(gap, remedies::of(state, app, effect, &reports.volumes))
     }));
-    gaps.extend(reports.written.gaps(&outage.hosts));
+    for (app, gap) in reports.written.gaps(&outage.hosts) {
+        gaps.push(with_remedy(gap, remedies::of_written_files(state, app, now)));
+    }
     gaps.sort_by_key(|gap| Reverse(gap.severity));
     gaps
+}
+
+fn with_remedy(gap: Gap, remedy: Option<Remedy>) -> Gap {
+    let Some(remedy) = remedy else { return gap };
+    let next_step = format!("`pontoon protect {}` gives it {}", remedy.app, remedy.what);
+    Gap { next_step: Some(next_step), remedy: Some(remedy), ..gap }
 }
 
 /// With one machine, everything is lost at once, and only backups help. The first gap says so.

@@ -1,12 +1,15 @@
 //! In a cluster that could survive the loss of a site, each critical gap is a problem.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use pontoon_api::observability::outages::{Gap, Outage};
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind};
 use pontoon_api::states::GapKind;
 use pontoon_core::State;
+use pontoon_core::data::protection::{self, turns};
+use pontoon_core::data::volume_replica::{self, Readiness};
 use pontoon_model::{AppName, SiteName, Timestamp};
 
 use super::{domains, of_sites};
@@ -15,6 +18,8 @@ use crate::machines::problems::controllers::{can_store, is_voter};
 use crate::observability::problems::MachineReports;
 
 const FEWEST_SITES: usize = 3;
+/// For new data to get its second copy. The other host may have to build the image of a database.
+const FIRST_COPY: Duration = Duration::from_mins(5);
 
 /// On a blocking thread of the runtime. Names that are new or old are looked up for a later call.
 pub(crate) fn renew(latest: &LatestGaps, state: &State, reports: &MachineReports, now: Timestamp) {
@@ -47,7 +52,7 @@ pub(super) fn find(state: &State, reports: &MachineReports, names: &Resolved, no
     let mut problems = BTreeMap::new();
     for Outage { site, gaps, .. } in outages.iter().filter(|outage| !outage.is_down) {
         let lasting = gaps.iter().filter(|gap| gap.severity == Critical && gap.kind != GapKind::Quorum);
-        for problem in lasting.map(|gap| problem(state, site, gap)) {
+        for problem in lasting.filter(|gap| !is_expected(state, gap, now)).map(|gap| problem(state, site, gap)) {
             let worst = problems.entry(problem.id()).or_insert_with(|| problem.clone());
             if problem.severity > worst.severity {
                 *worst = problem;
@@ -55,6 +60,26 @@ pub(super) fn find(state: &State, reports: &MachineReports, names: &Resolved, no
         }
     }
     Some(problems.into_values().collect())
+}
+
+/// Whether it is about data that is to have no second copy, or is new and getting it. The verdict still counts it.
+fn is_expected(state: &State, gap: &Gap, now: Timestamp) -> bool {
+    let Some(name) = gap.subject.parse::<AppName>().ok().filter(|_| gap.kind == GapKind::Data) else { return false };
+    let owner = state.data_owner(&name);
+    let has_asked = volume_replica::declared(state, owner).is_some()
+        || state.replication_of(owner).is_some_and(|row| !row.is_default);
+    if has_asked || state.protection().sites.failover.is_none() {
+        return false;
+    }
+    let mut volumes = state.volumes_of(owner).into_iter().flat_map(|row| row.volumes.values());
+    let is_new = volumes.any(|volume| now.since(volume.created_at) < FIRST_COPY);
+    !protection::is_on(state, owner) || (is_new && !turns::awaits_window(state, owner) && is_on_its_way(state, owner))
+}
+
+fn is_on_its_way(state: &State, owner: &AppName) -> bool {
+    let has_host = state.volumes_of(owner).is_some_and(|row| volume_replica::new_host(state, row).is_ok());
+    let is_hindered = || matches!(volume_replica::readiness(state, owner), Readiness::Hindered(_));
+    state.replication_of(owner).is_some() || (has_host && !is_hindered())
 }
 
 fn problem(state: &State, site: &SiteName, gap: &Gap) -> Problem {

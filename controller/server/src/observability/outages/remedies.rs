@@ -1,24 +1,43 @@
 //! The changes that `pontoon protect` and the dashboard offer beside a gap, and what they cost.
 
 use pontoon_api::SetScale;
+use pontoon_api::data::protection::MissingCopy;
 use pontoon_api::data::replication::SetReplicas;
 use pontoon_api::data::volumes::Volume;
 use pontoon_api::observability::outages::{Remedy, RemedyChange};
 use pontoon_core::State;
+use pontoon_core::command::{ProtectionScope, SetSecondCopies};
+use pontoon_core::data::protection::{self, Change};
 use pontoon_core::data::{replication, volume_replica, volumes};
 use pontoon_core::what_if::outage::Effect;
-use pontoon_model::{AppName, Engine, Failover, Layout, MemoryBytes, ProcessName, ServiceSettings};
+use pontoon_model::{AppName, Engine, Failover, Layout, MemoryBytes, ProcessName, ServiceSettings, Timestamp};
+
+const REPLICA: &str = "a replica of its volumes, which takes over by itself with every answered write";
+const STANDBY: &str = "a standby, which takes over by itself and loses no commit";
 
 /// `None` if there is none, or it would be refused. `measured` has the sizes of volumes.
 pub(super) fn of(state: &State, app: &AppName, effect: &Effect, measured: &[Volume]) -> Option<Remedy> {
     volume_replica::check_sites(state, app).ok().filter(|()| super::apps::can_be_protected(state, app))?;
     let data =
         measured.iter().filter(|volume| volume.app == *app).map(|volume| volume.used).sum::<Option<MemoryBytes>>();
+    let has_declared = volume_replica::declared(state, app).is_some();
+    let fails_over = state.protection().sites.failover == Some(Failover::Auto);
+    if matches!(effect, Effect::LosesVolumes { .. }) && fails_over && !has_declared {
+        return second_copy(state, app, measured);
+    }
     if matches!(effect, Effect::LosesVolumes { .. }) && can_stream(state, app) {
         let what = "a standby, which takes over by itself and may lack the last second of writes".to_owned();
         let change = SetReplicas { replicas: 2, strict: false, failover: Some(Failover::Auto), stream: false };
         let (memory, change) = (volumes::total_memory(state, app), RemedyChange::Replicas(change));
-        return Some(Remedy { app: app.clone(), what, memory, disk: data, change, streams: true });
+        return Some(Remedy {
+            app: app.clone(),
+            what,
+            memory,
+            disk: data,
+            change,
+            streams: true,
+            turns_on_second_copies: false,
+        });
     }
     let (what, memory, disk, change) = match effect {
         Effect::Restarts { process } | Effect::Stops { process, .. } if *process == ProcessName::web() => {
@@ -40,7 +59,44 @@ pub(super) fn of(state: &State, app: &AppName, effect: &Effect, measured: &[Volu
         }
         _ => return None,
     };
-    Some(Remedy { app: app.clone(), what: what.to_owned(), memory, disk, change, streams: false })
+    Some(Remedy {
+        app: app.clone(),
+        what: what.to_owned(),
+        memory,
+        disk,
+        change,
+        streams: false,
+        turns_on_second_copies: false,
+    })
+}
+
+/// What the cluster would do by itself, with the setting on and in the app's turn.
+fn second_copy(state: &State, app: &AppName, measured: &[Volume]) -> Option<Remedy> {
+    let state = &turned_on(state, app)?;
+    let needed = protection::needed(state, app).filter(|change| protection::check(state, app, *change).is_ok())?;
+    let (what, failover) = if needed == Change::Mirror { (REPLICA, Some(Failover::Auto)) } else { (STANDBY, None) };
+    let MissingCopy { app, memory, disk, .. } = crate::data::protection::cost(state, app, needed, measured);
+    let change = RemedyChange::Replicas(SetReplicas { replicas: 2, strict: false, failover, stream: false });
+    Some(Remedy { app, what: what.to_owned(), memory, disk, change, streams: false, turns_on_second_copies: true })
+}
+
+pub(super) fn of_written_files(state: &State, app: &AppName, now: Timestamp) -> Option<Remedy> {
+    let state = &turned_on(state, app).filter(|state| state.protection().sites.failover == Some(Failover::Auto))?;
+    protection::adoption_of(state, state.app(app)?, now)?;
+    let change = SetReplicas { replicas: 2, strict: false, failover: Some(Failover::Auto), stream: false };
+    Some(Remedy {
+        app: state.data_owner(app).clone(),
+        what: "a volume for its files, with a replica".to_owned(),
+        memory: MemoryBytes(0),
+        disk: None,
+        change: RemedyChange::Replicas(change),
+        streams: false,
+        turns_on_second_copies: true,
+    })
+}
+
+fn turned_on(state: &State, app: &AppName) -> Option<State> {
+    state.with_second_copies(&SetSecondCopies { of: ProtectionScope::App(app.clone()), is_on: true }).ok()
 }
 
 fn can_stream(state: &State, app: &AppName) -> bool {
@@ -54,14 +110,13 @@ fn can_stream(state: &State, app: &AppName) -> bool {
 
 /// With the failover of a replica; PostgreSQL's members need none.
 fn copy_for(state: &State, app: &AppName) -> Option<(&'static str, Option<Failover>)> {
-    const REPLICA: &str = "a replica of its volumes, which takes over by itself with every answered write";
     const FAILOVER: &str = "automatic failover to its replica, which has every answered write";
     let has_copy = state.replication_of(app).is_some() || state.standby_of(app).is_some();
     (!has_copy && volume_replica::wanted(state, app) != Some(Failover::Auto)).then_some(())?;
     let row = state.volumes_of(app)?;
     if state.service(app).is_some_and(|service| service.kind == ServiceSettings::POSTGRES) {
         replication::check_room(state, app, &row.host, volumes::total_memory(state, app), Layout::Two).ok()?;
-        return Some(("a standby, which takes over by itself and loses no commit", None));
+        return Some((STANDBY, None));
     }
     volume_replica::setting::changeable_release(state, app, Some(Failover::Auto)).ok()?;
     let what = if volume_replica::wanted(state, app).is_some() { FAILOVER } else { REPLICA };

@@ -19,8 +19,7 @@ pub(crate) struct WrittenFiles(BTreeMap<AppName, BTreeMap<HostName, BTreeSet<Str
 impl WrittenFiles {
     pub(crate) fn of(state: &State, reports: &[ReportedUsage]) -> Self {
         let mut found = Self::default();
-        let written = crate::apps::unkept::written(state, reports);
-        for (servo, place) in written.filter(|(servo, place)| !adoption::is_adopted(state, &servo.app, &place.path)) {
+        for (servo, place) in crate::apps::unkept::not_adopted(state, reports) {
             let hosts = found.0.entry(servo.app.clone()).or_default();
             hosts.entry(servo.host.clone()).or_default().insert(place.path.clone());
         }
@@ -31,20 +30,18 @@ impl WrittenFiles {
         self.0.contains_key(app)
     }
 
-    pub(super) fn gaps(&self, failed: &BTreeSet<HostName>) -> Vec<Gap> {
-        let of_app = |(app, hosts): (&AppName, &BTreeMap<HostName, BTreeSet<String>>)| {
+    pub(super) fn gaps(&self, failed: &BTreeSet<HostName>) -> impl Iterator<Item = (&AppName, Gap)> {
+        self.0.iter().filter_map(|(app, hosts)| {
             let paths = BTreeSet::from_iter(failed.iter().filter_map(|host| hosts.get(host)).flatten());
-            (!paths.is_empty()).then(|| lost_files(app, &list_paths(paths)))
-        };
-        self.0.iter().filter_map(of_app).collect()
+            (!paths.is_empty()).then(|| (app, lost_files(app, &list_paths(paths))))
+        })
     }
 }
 
 fn lost_files(app: &AppName, paths: &str) -> Gap {
     let message = format!("{app} loses the files that it has written to {paths}, which are in no volume");
     let next_step = format!(
-        "keep them in one with `pontoon volume adopt --app {app}`, and then run `pontoon protect {app}`; or dismiss \
-         the finding {}PATH if they do not matter",
+        "`pontoon volume adopt --app {app}` keeps them in one; or dismiss the finding {}PATH if they do not matter",
         adoption::FINDING
     );
     Gap {

@@ -221,7 +221,8 @@ async fn build_cluster(
     for Candidate { remote, machine } in &machines[1..] {
         let options = MachineArgs::of(machine, args.timeout);
         let (address, package, ssh) = (remote.address.clone(), args.package.clone(), args.ssh.clone());
-        let joining = AddArgs { address, package, machine: options, new_cluster: false, ssh };
+        let joining =
+            AddArgs { address, package, machine: options, new_cluster: false, no_security_updates: false, ssh };
         output::note(&add::join(&client, &joining, &joining.address, Some(&joining.machine)).await?.0.up_message());
     }
     Ok((client, context))

@@ -63,9 +63,9 @@ pub(super) fn can_run_members(members: Members<'_>) -> bool {
 }
 
 /// Whether its servo can stay. The single server is replaced once it has standbys, so that nothing can change its replication settings.
-pub(super) fn is_current(members: Members<'_>, member: &Member) -> bool {
+pub(in crate::data::replication) fn is_current(members: Members<'_>, member: &Member) -> bool {
     let is_alone = members.row.members.len() == 1;
-    (is_alone || !member.standalone) && is_of_target(members, member)
+    (is_alone || !members.is_provisional(member)) && is_of_target(members, member)
 }
 
 fn is_of_target(members: Members<'_>, member: &Member) -> bool {
@@ -74,7 +74,7 @@ fn is_of_target(members: Members<'_>, member: &Member) -> bool {
 }
 
 /// Whether its host is no place for a primary.
-pub(super) fn must_hand_over(members: Members<'_>, member: &Member) -> bool {
+pub(in crate::data::replication) fn must_hand_over(members: Members<'_>, member: &Member) -> bool {
     members.is_drained(member) || members.host(member).is_some_and(|host| host.is_low_on_disk())
 }
 
@@ -152,6 +152,10 @@ fn why_hand_over(draft: &mut Draft<'_>, members: Members<'_>) -> Option<String> 
             format!("the primary leaves {host} once all standbys are streaming and one can take over"),
         );
         return None;
+    }
+    let is_ready = |member: &&Member| members.is_well(member) && is_current(members, member);
+    if let Some(former) = members.returning_member().filter(is_ready).filter(|_| has_successors) {
+        return Some(format!("a switchover back to {}, after its restart", former.host));
     }
     let is_last = !is_current(members, primary) && well.clone().all(|(_, member)| is_current(members, member));
     (is_last && has_successors).then(|| format!("a switchover, to restart the member on {host}"))

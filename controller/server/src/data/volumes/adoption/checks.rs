@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use pontoon_core::State;
 use pontoon_core::command::NoteWrittenFiles;
 use pontoon_core::data::adoption;
+use pontoon_core::data::protection::turns;
 use pontoon_kit::next_tick;
 use pontoon_model::{App, AppName, HostName, Location, SetAside, WrittenOnHost};
 use pontoon_proto::ReportedUsage;
@@ -88,6 +89,7 @@ async fn follow_reports(copier: &Copier) {
         }
         let (reports, state) = (copier.usage.of_all(copier.own, &copier.peers).await, copier.feed.snapshot());
         adopt_for_jobs(copier, &state, &reports).await;
+        adopt_for_second_copy(copier, &reports).await;
         let mut news = BTreeMap::<_, BTreeSet<HostName>>::new();
         for (host, copy) in unknown_copies(&state, &reports) {
             if adoption::is_orphan(&state, host, copy, copier.feed.now()) {
@@ -114,6 +116,21 @@ async fn adopt_for_jobs(copier: &Copier, state: &State, reports: &[ReportedUsage
         if let Err(error) = copier.commit(start).await {
             tracing::debug!(%error, app = %app.name, "could not start an adoption for cron jobs");
         }
+    }
+}
+
+/// One app at a time, since each restarts.
+async fn adopt_for_second_copy(copier: &Copier, reports: &[ReportedUsage]) {
+    let (state, now) = (copier.feed.snapshot(), copier.feed.now());
+    let writers = BTreeSet::from_iter(crate::apps::unkept::not_adopted(&state, reports).map(|(servo, _)| &servo.app));
+    if writers.is_empty() || state.apps().any(|app| state.adoption_of(&app.name).is_some()) {
+        return;
+    }
+    let is_window_open = crate::apps::maintenance::window(state.maintenance(), now).is_open;
+    let due = |name: &&AppName| turns::adoption_of(&state, state.app(name)?, is_window_open, now);
+    let Some(start) = writers.iter().find_map(due) else { return };
+    if let Err(error) = copier.commit(start).await {
+        tracing::debug!(%error, "could not start an adoption for a second copy");
     }
 }
 

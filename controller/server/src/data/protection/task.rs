@@ -1,0 +1,99 @@
+//! The leader records what the sites allow, and begins one change of protection after the other.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use pontoon_core::command::{Command, NoteSites};
+use pontoon_core::data::protection::{self, turns};
+use pontoon_core::{State, level};
+use pontoon_kit::next_tick;
+use pontoon_model::{SiteName, Sites};
+
+use crate::apps::maintenance;
+use crate::leader::{LeaderTask, Term};
+use crate::machines::controllers::votes;
+use crate::machines::network::Graph;
+use crate::rest::Api;
+
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+const MEASURE_EVERY: Duration = Duration::from_secs(20);
+/// After a change was refused.
+const RETRY: Duration = Duration::from_secs(30);
+
+type RoundTrips = BTreeMap<SiteName, BTreeMap<SiteName, u32>>;
+
+pub(crate) struct Protector(pub(crate) Api);
+
+impl LeaderTask for Protector {
+    const NAME: &'static str = "giving data its second copy";
+
+    async fn lead(&mut self, _: &Term) {
+        let (feed, mut measured_at) = (&self.0.cluster.feed, None::<Instant>);
+        loop {
+            next_tick(CHECK_EVERY).await;
+            let state = feed.snapshot();
+            if state.feature_level() < level::SECOND_COPIES {
+                continue;
+            }
+            let known = &state.protection().sites;
+            let mut sites = Sites { failover: self.failover(&state), ..known.clone() };
+            if sites.failover.is_some() && measured_at.is_none_or(|at| at.elapsed() >= MEASURE_EVERY) {
+                measured_at = Some(Instant::now());
+                sites.round_trips = renewed(known, Graph::gather(&self.0).await.round_trips(&state));
+            }
+            let is_window_open = maintenance::window(state.maintenance(), feed.now()).is_open;
+            if sites != *known {
+                self.propose(NoteSites { sites }.into()).await;
+            } else if let Some(protect) = turns::next(&state, is_window_open, feed.now()) {
+                tracing::info!(app = %protect.owner, "changing the second copy of an app's data");
+                self.propose(protect.into()).await;
+            }
+        }
+    }
+}
+
+impl Protector {
+    fn failover(&self, state: &State) -> Option<pontoon_model::Failover> {
+        let members = self.0.consensus.members();
+        let voters = state.controllers().filter(|row| members.iter().any(|one| one.id == row.id && votes(one)));
+        protection::failover_of_sites(state, voters.map(|row| &row.site))
+    }
+
+    async fn propose(&self, command: Command) {
+        if let Err(error) = self.0.cluster.proposer.propose(command).await {
+            tracing::warn!(%error, "cannot change the second copies; retrying");
+            next_tick(RETRY).await;
+        }
+    }
+}
+
+/// Keeps the known times unless a line has really changed, so that load does not fill the log.
+fn renewed(known: &Sites, measured: impl IntoIterator<Item = (SiteName, SiteName, u32)>) -> RoundTrips {
+    const NOISE_MS: u32 = 10;
+    let mut all = known.round_trips.clone();
+    for (one, other, now) in measured {
+        // Load only ever adds time, so a shorter one is believed sooner.
+        let is_news = |before: u32| now + NOISE_MS / 2 < before * 3 / 4 || now > 3 * before + 5 * NOISE_MS;
+        if known.round_trip_ms(&one, &other).is_none_or(is_news) {
+            all.entry(one).or_default().insert(other, now);
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_round_trip_is_recorded_again_only_if_its_line_has_changed() {
+        let [fra, nyc]: [SiteName; 2] = ["fra", "nyc"].map(|name| name.parse().unwrap());
+        let with = |known: &Sites, millis| Sites {
+            failover: None,
+            round_trips: renewed(known, [(fra.clone(), nyc.clone(), millis)]),
+        };
+        let first = with(&Sites::default(), 80);
+        let recorded = [78, 120, 20, 400].map(|millis| with(&first, millis).round_trip_ms(&nyc, &fra).unwrap());
+        assert_eq!(recorded, [80, 80, 20, 400]);
+    }
+}
