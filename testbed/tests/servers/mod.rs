@@ -5,6 +5,7 @@ mod nightly;
 mod package;
 mod pool;
 mod providers;
+mod readme;
 mod rescue;
 mod signatures;
 mod tutorial;
