@@ -1,6 +1,6 @@
 //! The commands of protection, and the mirror that new volumes get.
 
-use pontoon_model::{App, AppName, Layout, ProjectName, Release, ReplicationRow, VolumeAction};
+use pontoon_model::{App, AppName, Layout, ProjectName, Release, VolumeAction};
 
 use super::{Change, check, failover, has_mirror, is_declined, needed, takes_standby};
 use crate::data::commands::{NoteSites, Protect, ProtectionScope, SetSecondCopies, StartVolumeTask};
@@ -74,9 +74,7 @@ impl State {
             Change::RemoveStandby => self.remove_members(owner).map(|()| Reply::Done),
             Change::AddStandby => {
                 self.check_replicable(owner, Layout::Two)?;
-                self.add_replication(owner, Layout::Two);
-                let added = self.replication_of(owner).cloned();
-                added.inspect(|row| self.put_replication(ReplicationRow { is_default: true, ..(**row).clone() }));
+                self.add_replication(owner, Layout::Two, true);
                 self.set_default_mirror(owner, false);
                 Ok(Reply::Done)
             }

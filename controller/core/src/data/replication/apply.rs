@@ -30,7 +30,7 @@ impl State {
         match (self.replication_of(app).cloned(), replicated) {
             (None, true) => {
                 self.check_replicable(app, *layout)?;
-                self.add_replication(app, *layout);
+                self.add_replication(app, *layout, false);
             }
             (Some(row), true) if row.layout != *layout || row.is_default => {
                 if let Some(data) = self.volumes_of(app) {
@@ -62,7 +62,7 @@ impl State {
         Ok(())
     }
 
-    pub(crate) fn add_replication(&mut self, app: &AppName, layout: Layout) {
+    pub(crate) fn add_replication(&mut self, app: &AppName, layout: Layout, is_default: bool) {
         self.put_replication(ReplicationRow {
             app: app.clone(),
             version: 0,
@@ -72,7 +72,7 @@ impl State {
             members: Default::default(),
             last_member: MemberId(0),
             layout,
-            is_default: false,
+            is_default,
             returns_to: None,
         });
     }

@@ -76,9 +76,8 @@ impl State {
         for row in ports.values().filter(|row| row.app == *name) {
             note(&format!("port {}", row.port), self.add_port(&same_port(row)));
         }
-        // The cluster adds a default standby again by itself.
-        if let Some(row) = replication.get(name).filter(|row| !row.is_default) {
-            note(&"its replicas", self.restore_replicas(name, row.layout));
+        if let Some(row) = replication.get(name) {
+            note(&"its replicas", self.restore_replicas(name, row.layout, row.is_default));
         }
         let is_own = |app: &Option<AppName>| app.as_ref() == Some(name);
         for (label, hook) in webhooks.iter().flat_map(|row| &row.hooks).filter(|(_, hook)| is_own(&hook.app)) {
@@ -141,7 +140,7 @@ impl State {
     }
 
     /// As for a new service, the planner adds the standbys once its server runs.
-    fn restore_replicas(&mut self, name: &AppName, layout: Layout) -> Outcome {
+    fn restore_replicas(&mut self, name: &AppName, layout: Layout, is_default: bool) -> Outcome {
         let add_them = |why: Rejected| {
             Rejected::conflict(format!("{why}. Then run `pontoon db replicas {name} {}`", layout.members()))
         };
@@ -150,7 +149,7 @@ impl State {
             replication::check_room(self, name, &data.host, memory, layout).map_err(add_them)?;
         }
         self.check_volumes_not_older(name).map_err(add_them)?;
-        self.add_replication(name, layout);
+        self.add_replication(name, layout, is_default);
         Ok(Reply::Done)
     }
 
