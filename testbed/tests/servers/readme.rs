@@ -73,8 +73,13 @@ fn prepare(servers: &Servers) -> Result<()> {
     laptop.ok("rm /usr/local/bin/pontoon; mkdir /root/shop")?;
     laptop.write("/root/shop/index.php", include_str!("shop.php"))?;
     laptop.write("/root/shop/pontoon.toml", "env.DATABASE_URL.service = 'postgres'\n")?;
-    let records = [A, B, C].map(|site| format!("echo {} {NAMES} >>/etc/hosts;", servers.address(site))).concat();
-    servers.machines.sites().iter().try_for_each(|site| servers.on(*site).ok(&records))
+    servers.machines.sites().iter().try_for_each(|site| add_records(servers, *site))
+}
+
+/// A machine forgets them when it boots.
+fn add_records(servers: &Servers, resolver: Site) -> Result<()> {
+    let records = [A, B, C].map(|site| format!("echo {} {NAMES} >>/etc/hosts;", servers.address(site)));
+    servers.on(resolver).ok(records.concat())
 }
 
 /// The first server had no automatic updates, and the admin of the third has turned them off.
@@ -152,5 +157,6 @@ fn lose(servers: &Servers, site: Site, keys: &mut Vec<String>) -> Result<()> {
     let began = Instant::now();
     write_everywhere(servers, keys)?;
     eprintln!("without {site}, both apps took a write after {:.0?}", began.elapsed());
-    servers.machines.power_on(&[site])
+    servers.machines.power_on(&[site])?;
+    add_records(servers, site)
 }
