@@ -2,6 +2,7 @@
 
 use pontoon_core::command::*;
 use pontoon_core::data::{volume_replica, wal_archive};
+use pontoon_core::level;
 use pontoon_model::*;
 
 use super::Cluster;
@@ -75,7 +76,10 @@ impl Cluster {
             } else {
                 Streaming::Starting { id }
             };
-            let step = ReplicaStep::Updated { generation, at, streaming };
+            let step = match self.state.feature_level() >= level::STREAMS {
+                true => ReplicaStep::Updated { generation, at, streaming },
+                false => ReplicaStep::Synced { generation, at },
+            };
             self.apply_routine(AdvanceReplica { app: app.clone(), step });
         }
     }

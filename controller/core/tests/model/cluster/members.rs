@@ -41,7 +41,9 @@ impl Cluster {
     pub(super) fn can_commit(&self, row: &ReplicationRow) -> bool {
         let voters = row.members.values().filter(|member| member.standing != Standing::Joining);
         let is_alone = row.term.stage == Stage::Single || matches!(row.term.protection, Protection::Suspended { .. });
-        is_alone || voters.filter_map(|member| self.running_servo(member)).count() > 1
+        // A primary pauses its clients before it hands over.
+        row.term.stage != Stage::HandingOver
+            && (is_alone || voters.filter_map(|member| self.running_servo(member)).count() > 1)
     }
 
     fn running_servo(&self, member: &Member) -> Option<ServoId> {

@@ -41,6 +41,8 @@ pub struct Records {
     adopted: written::Adopted,
     /// Each with its service.
     revoked_passwords: BTreeSet<(Identity, String)>,
+    /// For the program of a promoted preview, the newest program of its app at the time, which it comes after.
+    promoted_after: BTreeMap<usize, usize>,
 }
 
 #[derive(Clone, Default)]

@@ -16,6 +16,11 @@ use crate::model::coverage::Depth;
 const NO_DETACHED_URL: &str = "a rollback brings back no detached database";
 
 pub fn after_command(cluster: &mut Cluster, before: &State, command: &Command) {
+    if let Command::EndSideRelease(EndSideRelease { app, release, promote: true }) = command {
+        let promoted = number_of(before.release(app, *release).unwrap().bundle);
+        let newest = before.releases(app).map(|release| number_of(release.bundle)).max().unwrap();
+        cluster.records.promoted_after.insert(promoted, newest);
+    }
     let (Command::Rollback(Rollback { app, .. }) | Command::RollbackFiles(RollbackFiles { app, .. })) = command else {
         return;
     };
@@ -53,7 +58,8 @@ pub fn check_data_rollback(cluster: &mut Cluster, app: &AppName, plan: &Plan, ch
         _ => None,
     });
     let target = target.unwrap_or(live);
-    if chosen == Chosen::Nothing && target > live {
+    let is_later = target > cluster.records.promoted_after.get(&live).copied().unwrap_or(live);
+    if chosen == Chosen::Nothing && is_later {
         cluster.breaks("a data rollback never puts the bad build live", format!("program {target} replaces {live}"));
     }
     for step in &plan.steps {
