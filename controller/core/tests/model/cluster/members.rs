@@ -41,9 +41,7 @@ impl Cluster {
     pub(super) fn can_commit(&self, row: &ReplicationRow) -> bool {
         let voters = row.members.values().filter(|member| member.standing != Standing::Joining);
         let is_alone = row.term.stage == Stage::Single || matches!(row.term.protection, Protection::Suspended { .. });
-        // A primary pauses its clients before it hands over.
-        row.term.stage != Stage::HandingOver
-            && (is_alone || voters.filter_map(|member| self.running_servo(member)).count() > 1)
+        is_alone || voters.filter_map(|member| self.running_servo(member)).count() > 1
     }
 
     fn running_servo(&self, member: &Member) -> Option<ServoId> {
@@ -58,7 +56,9 @@ impl Cluster {
         if row.term.stage == Stage::Electing {
             let (timeline, newest) =
                 (row.term.timeline.max(1), self.disks.read(&folder(row, member)).get_max().copied());
-            let position = WalPosition { timeline, lsn: newest.map_or(0, |token| token as u64 + 1) };
+            // The lowest offsets mean that a server has restarted, not that it has no writes.
+            let lsn = WalPosition::RESTARTED_PRIMARY + 1 + newest.map_or(0, |token| token as u64 + 1);
+            let position = WalPosition { timeline, lsn };
             return MemberState::Detached { position, newest_timeline: timeline };
         }
         match self.running_primary(row) {
