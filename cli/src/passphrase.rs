@@ -31,7 +31,7 @@ impl PassphraseArgs {
             let message = format!("the passphrase has fewer than {MIN_PASSPHRASE} characters; choose a longer one");
             return Err(Usage(message).into());
         }
-        if was_typed && first_line(&ask_silently("Repeat the passphrase")?) != text {
+        if was_typed && ask_silently("Repeat the passphrase")? != text {
             return Err(Usage("the passphrases do not match; no file was written, try again".into()).into());
         }
         Ok(text.into())
@@ -57,7 +57,7 @@ impl PassphraseArgs {
                 format!("there is no terminal to ask for the passphrase; set {VARIABLE} or add --passphrase-file FILE");
             return Err(Usage(message).into());
         }
-        Ok((first_line(&ask_silently("Passphrase").context("cannot read the passphrase")?), true))
+        Ok((ask_silently("Passphrase").context("cannot read the passphrase")?, true))
     }
 }
 

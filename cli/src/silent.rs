@@ -9,10 +9,10 @@ use crate::error::Usage;
 use crate::output;
 use crate::small_file::{self, MOST_SECRET};
 
-/// Asks for `what` and returns the typed line.
+/// Asks for `what` and returns the typed line, without its end.
 pub(crate) fn ask_silently(what: &str) -> io::Result<String> {
     output::note(&format!("{what} (hidden):"));
-    read_silently()
+    Ok(read_silently()?.lines().next().unwrap_or_default().to_owned())
 }
 
 /// Reads a secret from standard input, or asks for it. `what` is its name, as in `Token`.

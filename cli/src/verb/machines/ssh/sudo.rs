@@ -99,8 +99,10 @@ impl Ssh {
         let mut passwords = self.passwords.lock().await;
         let question = format!("{}sudo password of {machine}", if is_again { "that did not work; " } else { "" });
         let typed = pontoon_kit::spawn_blocking(move || ask_silently(&question)).await?;
-        let typed = typed.context("cannot read the password")?;
-        let Some(password) = typed.lines().next().filter(|line| !line.is_empty()) else { return Ok(false) };
+        let password = typed.context("cannot read the password")?;
+        if password.is_empty() {
+            return Ok(false);
+        }
         passwords.insert(machine.to_string(), Secret(format!("{password}\n")));
         Ok(true)
     }
