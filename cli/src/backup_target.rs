@@ -75,22 +75,23 @@ impl TargetArgs {
         Ok(Access { endpoint, region, access_key, secret_key, session_token, host_key: None })
     }
 
-    /// Asks at the terminal for what this kind of target needs, and has not been given.
+    /// Asks at the terminal for what this kind of target needs, unless its keys were given.
     pub(crate) fn completed_for(&self, url: &str) -> anyhow::Result<Self> {
         let ask = |question: &str| anyhow::Ok(Some(crate::confirm::ask(question)?).filter(|text| !text.is_empty()));
         let mut all = self.clone();
         if url.starts_with("sftp://") && all.identity.is_none() {
             all.identity = ask("File of a private key for it, without a passphrase: ")?.map(PathBuf::from);
         }
-        if url.starts_with("s3://") && all.bucket.endpoint.is_none() {
+        if !url.starts_with("s3://") || all.bucket.access_key.is_some() {
+            return Ok(all);
+        }
+        if all.bucket.endpoint.is_none() {
             all.bucket.endpoint = ask("URL of the store; Enter for AWS: ")?;
         }
-        if url.starts_with("s3://") && all.bucket.region.is_none() {
+        if all.bucket.region.is_none() {
             all.bucket.region = ask("Region; Enter for us-east-1: ")?;
         }
-        if url.starts_with("s3://") && all.bucket.access_key.is_none() {
-            all.bucket.access_key = ask("Access key: ")?;
-        }
+        all.bucket.access_key = ask("Access key: ")?;
         Ok(all)
     }
 

@@ -1,4 +1,4 @@
-//! `pontoon run` and `pontoon exec` with real containers: a terminal, piped input, and lost connections.
+//! Commands at a terminal. `pontoon run` and `pontoon exec` also get piped input, and lose their connections.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -12,7 +12,9 @@ use anyhow::{Context, Result, ensure};
 use nix::pty::{Winsize, openpty};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use pontoon_testbed::{Cluster, Options, app, docker, skip::python_or_skip, until};
+use pontoon_testbed::s3::S3;
+use pontoon_testbed::skip::{python_or_skip, python_tools_or_skip};
+use pontoon_testbed::{Cluster, Options, app, docker, until};
 
 const APP: &str = "shell";
 /// For a container to start on a busy machine.
@@ -86,6 +88,30 @@ fn running(cluster: &Cluster, text: &str) -> Result<usize> {
         count += processes.lines().filter(|line| line.contains(text) && !line.contains("pontoon")).count();
     }
     Ok(count)
+}
+
+#[test]
+fn backup_set_asks_for_the_target_and_its_keys() -> Result<()> {
+    if !python_tools_or_skip("backup_set_asks_for_the_target_and_its_keys") {
+        return Ok(());
+    }
+    let (cluster, folder) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
+    let store = S3::start(folder.path(), "backups")?;
+    let mut terminal = OnTerminal::start(&cluster, &["backup", "set"])?;
+    for (question, answer) in [
+        ("Where should backups go?", "s3://backups/home"),
+        ("URL of the store", &store.url()),
+        ("Region", ""),
+        ("Access key", "a key"),
+        ("Secret key of a key", "a secret"),
+    ] {
+        terminal.shows(question)?;
+        terminal.press(&format!("{answer}\r"))?;
+    }
+    ensure!(terminal.exit_code()? == Some(0));
+    let kit = cluster.run(&["backup", "kit"])?.ok()?;
+    ensure!(kit.contains("\"a secret\""), "{kit}");
+    Ok(())
 }
 
 #[test]

@@ -5,7 +5,7 @@ mod rescue;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use pontoon_api::call;
 use pontoon_api::data::backups::{Access, Backups, SetBackups, TakeOver};
@@ -15,8 +15,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::args::{Format, parse_duration};
 use crate::backup_target::TargetArgs;
-use crate::confirm::YesArg;
+use crate::confirm::{self, YesArg};
 use crate::context::Contexts;
+use crate::error::Usage;
 use crate::output::{self, age, exactly, pairs, short, table};
 use crate::session::Session;
 
@@ -64,8 +65,8 @@ pub enum Verb {
         The latest state is stored every 30 s besides, and `pontoon backup restore URL` restores that."
 )]
 pub struct SetArgs {
-    /// s3://BUCKET/FOLDER, sftp://USER@HOST/FOLDER, or the absolute path of a folder that all controllers share, such as a network drive
-    pub url: String,
+    /// s3://BUCKET/FOLDER, sftp://USER@HOST/FOLDER, or the absolute path of a folder that all controllers share, such as a network drive [default: asks]
+    pub url: Option<String>,
     #[command(flatten)]
     pub access: TargetArgs,
     /// Interval between backups, e.g. 12h
@@ -142,6 +143,14 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
     let (client, format) = (&session.client, session.format);
     let SetArgs { url, access, every, bundles, no_bundles, timeout, yes } = args;
     let bundles = (bundles || no_bundles).then_some(bundles);
+    let url = match url {
+        None if confirm::can_ask() => {
+            confirm::ask("Where should backups go? s3://BUCKET/FOLDER or sftp://USER@HOST/FOLDER: ")?
+        }
+        url => url.unwrap_or_default(),
+    };
+    ensure!(!url.is_empty(), Usage("name the target, as in `pontoon backup set s3://BUCKET/FOLDER`".into()));
+    let access = if confirm::can_ask() { access.completed_for(&url)? } else { access };
     let settings = SetBackups { every_s: every.as_secs(), bundles, ..settings(&url, &access)? };
     rescue::confirm_change(session, &settings, &yes).await?;
     let set = client.send(call::set_backups(&settings)).await?;

@@ -70,7 +70,7 @@ impl Safety {
             ask(BACKUPS_QUESTION, "nothing is backed up until you run `pontoon backup set`", set_up).await?;
         }
         if session.client.send(call::list_webhooks()).await?.is_empty() {
-            let skipped = "nobody is told of problems until you run `pontoon webhook create`";
+            let skipped = "nobody is told of problems until you run `pontoon webhook create alerts URL`";
             ask(ALERTS_QUESTION, skipped, async |url: &str| set_up_alerts(session, url).await).await?;
         }
         Ok(())

@@ -65,6 +65,9 @@ pub struct RescueArgs {
     /// Timeout for each step on a machine
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
     timeout: Duration,
+    /// Do not turn on the distribution's automatic security updates
+    #[arg(long)]
+    no_security_updates: bool,
     #[command(flatten)]
     package: PackageArgs,
     #[command(flatten)]
@@ -122,7 +125,8 @@ pub fn run(args: &RescueArgs, global: &GlobalArgs) -> anyhow::Result<()> {
 async fn inspect(args: &RescueArgs) -> anyhow::Result<Vec<Candidate>> {
     let mut all: Vec<Candidate> = Vec::new();
     for (position, address) in args.machines.iter().enumerate() {
-        let remote = Remote::inspect(&args.ssh, address, &[], args.timeout).await?;
+        let mut remote = Remote::inspect(&args.ssh, address, &[], args.timeout).await?;
+        remote.wants_security_updates = !args.no_security_updates;
         let facts = &remote.facts;
         facts.check_system()?;
         let mut machine = facts.machine(args.name.get(position), args.site.get(position))?;
@@ -221,8 +225,8 @@ async fn build_cluster(
     for Candidate { remote, machine } in &machines[1..] {
         let options = MachineArgs::of(machine, args.timeout);
         let (address, package, ssh) = (remote.address.clone(), args.package.clone(), args.ssh.clone());
-        let joining =
-            AddArgs { address, package, machine: options, new_cluster: false, no_security_updates: false, ssh };
+        let no_security_updates = args.no_security_updates;
+        let joining = AddArgs { address, package, machine: options, new_cluster: false, no_security_updates, ssh };
         output::note(&add::join(&client, &joining, &joining.address, Some(&joining.machine)).await?.0.up_message());
     }
     Ok((client, context))
