@@ -26,18 +26,9 @@ pub(super) fn of(state: &State, app: &AppName, effect: &Effect, measured: &[Volu
         return second_copy(state, app, measured);
     }
     if matches!(effect, Effect::LosesVolumes { .. }) && can_stream(state, app) {
-        let what = "a standby, which takes over by itself and may lack the last second of writes".to_owned();
-        let change = SetReplicas { replicas: 2, strict: false, failover: Some(Failover::Auto), stream: false };
-        let (memory, change) = (volumes::total_memory(state, app), RemedyChange::Replicas(change));
-        return Some(Remedy {
-            app: app.clone(),
-            what,
-            memory,
-            disk: data,
-            change,
-            streams: true,
-            turns_on_second_copies: false,
-        });
+        let what = "a standby, which takes over by itself and may lack the last second of writes";
+        let (memory, change) = (volumes::total_memory(state, app), two_replicas(Some(Failover::Auto)));
+        return Some(Remedy { streams: true, ..remedy(app, what, memory, data, change) });
     }
     let (what, memory, disk, change) = match effect {
         Effect::Restarts { process } | Effect::Stops { process, .. } if *process == ProcessName::web() => {
@@ -51,7 +42,7 @@ pub(super) fn of(state: &State, app: &AppName, effect: &Effect, measured: &[Volu
         }
         Effect::LosesVolumes { .. } => {
             let (what, failover) = copy_for(state, app)?;
-            let change = RemedyChange::Replicas(SetReplicas { replicas: 2, strict: false, failover, stream: false });
+            let change = two_replicas(failover);
             // A replica runs nothing until it takes over.
             let memory = if failover.is_some() { MemoryBytes(0) } else { volumes::total_memory(state, app) };
             let has_replica = volume_replica::wanted(state, app).is_some();
@@ -59,15 +50,16 @@ pub(super) fn of(state: &State, app: &AppName, effect: &Effect, measured: &[Volu
         }
         _ => return None,
     };
-    Some(Remedy {
-        app: app.clone(),
-        what: what.to_owned(),
-        memory,
-        disk,
-        change,
-        streams: false,
-        turns_on_second_copies: false,
-    })
+    Some(remedy(app, what, memory, disk, change))
+}
+
+fn remedy(app: &AppName, what: &str, memory: MemoryBytes, disk: Option<MemoryBytes>, change: RemedyChange) -> Remedy {
+    let (app, what) = (app.clone(), what.to_owned());
+    Remedy { app, what, memory, disk, change, streams: false, turns_on_second_copies: false }
+}
+
+fn two_replicas(failover: Option<Failover>) -> RemedyChange {
+    RemedyChange::Replicas(SetReplicas { replicas: 2, strict: false, failover, stream: false })
 }
 
 /// What the cluster would do by itself, with the setting on and in the app's turn.
@@ -76,23 +68,14 @@ fn second_copy(state: &State, app: &AppName, measured: &[Volume]) -> Option<Reme
     let needed = protection::needed(state, app).filter(|change| protection::check(state, app, *change).is_ok())?;
     let (what, failover) = if needed == Change::Mirror { (REPLICA, Some(Failover::Auto)) } else { (STANDBY, None) };
     let MissingCopy { app, memory, disk, .. } = crate::data::protection::cost(state, app, needed, measured);
-    let change = RemedyChange::Replicas(SetReplicas { replicas: 2, strict: false, failover, stream: false });
-    Some(Remedy { app, what: what.to_owned(), memory, disk, change, streams: false, turns_on_second_copies: true })
+    Some(Remedy { turns_on_second_copies: true, ..remedy(&app, what, memory, disk, two_replicas(failover)) })
 }
 
 pub(super) fn of_written_files(state: &State, app: &AppName, now: Timestamp) -> Option<Remedy> {
     let state = &turned_on(state, app).filter(|state| state.protection().sites.failover == Some(Failover::Auto))?;
     protection::adoption_of(state, state.app(app)?, now)?;
-    let change = SetReplicas { replicas: 2, strict: false, failover: Some(Failover::Auto), stream: false };
-    Some(Remedy {
-        app: state.data_owner(app).clone(),
-        what: "a volume for its files, with a replica".to_owned(),
-        memory: MemoryBytes(0),
-        disk: None,
-        change: RemedyChange::Replicas(change),
-        streams: false,
-        turns_on_second_copies: true,
-    })
+    let (what, change) = ("a volume for its files, with a replica", two_replicas(Some(Failover::Auto)));
+    Some(Remedy { turns_on_second_copies: true, ..remedy(state.data_owner(app), what, MemoryBytes(0), None, change) })
 }
 
 fn turned_on(state: &State, app: &AppName) -> Option<State> {
