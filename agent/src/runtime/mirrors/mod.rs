@@ -35,6 +35,8 @@ pub(super) struct Known {
     pub(super) gated: BTreeSet<u32>,
     /// Why it must mount nothing.
     pub(super) cannot_mount: Option<&'static str>,
+    /// Why the last mount has failed. The servos then start without it.
+    pub(super) failed_mount: Option<String>,
 }
 
 pub struct Mirrors {

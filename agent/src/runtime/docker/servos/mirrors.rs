@@ -76,10 +76,9 @@ impl DockerRuntime {
                 return self.wind_down(app, status, is_orphan).await;
             }
             if status.mounted != wanted {
-                return Err(io::Error::other(
-                    known.cannot_mount.map_or_else(|| needs_restart(app, &running), str::to_owned),
-                ));
+                return Err(io::Error::other(why_unmounted(app, known, &running)));
             }
+            known.failed_mount = None;
             self.fit_gates(&client, known, &running).await
         };
         let fitted = fitting.await;
@@ -130,7 +129,8 @@ impl DockerRuntime {
         };
         let all = wanted.iter().filter(is_possible).chain(mounted.iter().filter(|(_, folder)| is_used(folder)));
         let all = all.map(|(name, folder)| (name.clone(), folder.clone())).collect_map();
-        let status = client.ask(&MirrorRequest::Mount(all)).await?;
+        let status = client.ask(&MirrorRequest::Mount(all)).await;
+        let status = status.inspect_err(|error| known.failed_mount = Some(error.to_string()))?;
 
         // Whoever has the folder below changes files that the mount has cached.
         let has_folder_below = |one: &&Running| {
@@ -210,12 +210,33 @@ impl DockerRuntime {
     }
 }
 
+fn why_unmounted(app: &AppName, known: &Known, running: &[Running]) -> String {
+    let restart = restart_of(app, running);
+    match (known.cannot_mount, &known.failed_mount) {
+        (Some(why), _) => why.to_owned(),
+        (None, Some(error)) => format!("its host cannot capture changes ({error}); fix that, and then run {restart}"),
+        (None, None) => format!("its servos have run since before their changes could be captured; run {restart}"),
+    }
+}
+
 /// A restart replaces one servo after the other, so it frees only a folder that has a single one.
-fn needs_restart(app: &AppName, running: &[Running]) -> String {
+fn restart_of(app: &AppName, running: &[Running]) -> String {
     let app_of = |one: &Running| Some(labels::origin(one.container.config.as_ref()?.labels.as_ref()?)?.app);
-    let step = match running {
+    match running {
         [only] if app_of(only).as_ref() == Some(app) => format!("`pontoon restart --app {app}`"),
         _ => format!("`pontoon volume failover --app {app}`, which restarts them on the replica without a loss"),
-    };
-    format!("its servos have run since before their changes could be captured; run {step}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_mount_stays_the_reason_once_the_servos_run_without_it() {
+        let why = |known| why_unmounted(&"shop".parse().unwrap(), &known, &[]);
+        assert!(why(Known::default()).starts_with("its servos have run since before"));
+        let failed = Known { failed_mount: Some("cannot open /dev/fuse".into()), ..Known::default() };
+        assert!(why(failed).starts_with("its host cannot capture changes (cannot open /dev/fuse); fix that"));
+    }
 }

@@ -20,6 +20,7 @@ df -Pk /var/lib | awk 'NR == 2 { print "free-kib", $4 }'
 awk '$1 == "MemTotal:" { print "memory-kib", $2 }' /proc/meminfo
 [ ! -d /run/systemd/system ] || echo "has systemd"
 ! has apt-get || echo "has apt"
+[ -e /dev/fuse ] || echo "has no-fuse"
 ! { has dockerd || [ -S /run/docker.sock ]; } || echo "has docker"
 case $(timeout 10 docker info --format '{{.DockerRootDir}} {{.SecurityOptions}}' 2>/dev/null) in
     /var/snap/*) echo "has snap-docker" ;;

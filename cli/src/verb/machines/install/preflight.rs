@@ -51,6 +51,8 @@ pub(super) enum Flag {
     NoRoute,
     /// It has a route to the internet for IPv6, and none for IPv4.
     OnlyIpv6,
+    /// It lacks `/dev/fuse`, as do some servers that are containers.
+    NoFuse,
 }
 
 /// The output of `inspect.sh`. Other lines, as from a shell's profile, are ignored.
@@ -88,6 +90,7 @@ impl Facts {
             Flag::Learner => "learner",
             Flag::NoRoute => "no-route",
             Flag::OnlyIpv6 => "only-ipv6",
+            Flag::NoFuse => "no-fuse",
         };
         self.all("has").any(|found| found == word)
     }
@@ -232,7 +235,7 @@ impl Facts {
         );
         if roles.contains(&MachineRole::Agent) && !configured.contains(&MachineRole::Agent) {
             self.check_docker()?;
-            self.firewall_warning().iter().for_each(|warning| output::note(warning));
+            self.firewall_warning().iter().chain(&self.fuse_warning()).for_each(|warning| output::note(warning));
         }
         let free = self.one("free-kib").parse().unwrap_or(u64::MAX) / 1024;
         ensure!(
@@ -269,6 +272,16 @@ impl Facts {
             "warning: the nftables firewall of {label} would drop the connections of apps to databases on other hosts. Run `nft insert rule \
              {chain} ct status dnat accept` there, and add that rule to /etc/nftables.conf"
         ))
+    }
+
+    fn fuse_warning(&self) -> Option<String> {
+        self.has(Flag::NoFuse).then(|| {
+            format!(
+                "warning: {} has no /dev/fuse, so the replicas of its volumes are only updated every minute, and do not \
+                 take over by themselves. Run `modprobe fuse` there, or ask its provider to enable FUSE",
+                self.label
+            )
+        })
     }
 
     /// What it would offer as a host.
@@ -314,6 +327,12 @@ mod tests {
         assert_eq!(check(&known).unwrap().up_message(), "pi is up in site home: balancer");
         let moved = known.machine(None, Some(&default_site())).unwrap_err().to_string();
         assert!(moved.contains("already set up as pi in site home"), "{moved}");
+    }
+
+    #[test]
+    fn a_machine_without_fuse_gets_a_warning() {
+        assert_eq!(facts(EMPTY).fuse_warning(), None);
+        assert!(facts(&format!("{EMPTY}has no-fuse\n")).fuse_warning().unwrap().contains("modprobe fuse"));
     }
 
     #[test]
