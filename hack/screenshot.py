@@ -59,7 +59,7 @@ def cluster(program: str, runtime: str) -> Iterator[Cluster]:
 
 @contextmanager
 def third_host(demo: Cluster) -> Iterator[None]:
-    """`pontoon dev` has two, and a replicated database needs three."""
+    """`pontoon dev` has hosts in only two of its three sites."""
     token, folder = json.loads(demo.run("token create --role agent -o json"))["token"], Path(demo.home, "north")
     address = json.loads(demo.run("controller list -o json"))[0]["grpc"]
     demo.run(f"agent join {address} --token {token} --name host-north --site dev.north --data-dir {folder} --ports 31000-31500")
@@ -79,13 +79,14 @@ def chromium() -> Iterator[Browser]:
 
 
 def fill(demo: Cluster) -> None:
+    demo.run("protect --cluster")
     for example, app, servos in [("procfile-hello", "api", 3), ("static-site", "docs", 2), ("guestbook", "shop", 2)]:
         demo.run(f"app create {app}")
         demo.run(f"deploy examples/{example} --app {app}")
         demo.run(f"scale {servos} --app {app}")
     Path(demo.home, "backup").mkdir()
     for line in [
-        "db create postgres shop-db --replicas 3 --attach shop",
+        "db create postgres shop-db --attach shop",
         "db create valkey cache --attach api",
         "domain add www.store.localhost --app shop",
         "cron set tidy-up '0 3 * * *' 'echo tidied' --app shop",
@@ -122,7 +123,8 @@ def shoot_all(page: Page, folder: Path) -> None:
 def main() -> None:
     with cluster(sys.argv[1], "docker") as demo, third_host(demo), chromium() as browser:
         fill(demo)
-        demo.run("protect api --yes")
+        for app in ["api", "shop"]:
+            demo.run(f"protect {app} --yes")
         page = demo.sign_in(browser)
         expect(page.get_by_text("No problems")).to_be_visible(timeout=180_000)
         expect(page.get_by_text("4 of 6 done")).to_be_visible(timeout=180_000)

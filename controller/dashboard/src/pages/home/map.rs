@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pontoon_api::data::services::Service;
 use pontoon_api::machines::network::Network;
-use pontoon_api::observability::outages::Outage;
+use pontoon_api::observability::outages::{Gap, Outage};
 use pontoon_api::problems::{Problem, Severity};
 use pontoon_api::states::{ControllerRole, HostState, NetworkWay};
 use pontoon_api::{Balancer, Controller, Host, Servo};
@@ -186,23 +186,39 @@ impl Map {
 }
 
 fn verdict(outage: &Outage) -> Markup {
+    let is_harmless = |gap: &Gap| gap.severity != Severity::Critical && !gap.loses_writes;
+    let loses_nothing = !outage.is_down && outage.gaps.iter().all(is_harmless);
+    let link = if loses_nothing { "Details" } else { "What to do" };
     let content = html! {
         strong { @if outage.is_down { "It has failed: " } @else { "If this fails: " } }
         @if outage.gaps.is_empty() { (outages::SURVIVES) }
-        @else { (affected(outage)) " " a.button href={ "/sites/" (outage.site) } { "What to do" span.hidden { " about " (outage.site) } } }
+        @else {
+            @if loses_nothing { "no data is lost; " }
+            (affected(outage)) " "
+            a.button href={ "/sites/" (outage.site) } { (link) span.hidden { " about " (outage.site) } }
+        }
     };
-    // What may happen is no problem yet.
     let worst = outage.gaps.iter().map(|gap| gap.severity.tone()).max().unwrap_or(Tone::Good);
-    ui::notice(if outage.is_down || worst == Tone::Good { worst } else { Tone::Warning }, content)
+    let tone = match outage.is_down {
+        true => worst,
+        false if loses_nothing => Tone::Good,
+        // What may happen is no problem yet.
+        false => Tone::Warning,
+    };
+    ui::notice(tone, content)
 }
 
 /// The site's page has the details, and their buttons.
 fn affected(outage: &Outage) -> String {
-    let (lasting, passing): (Vec<_>, Vec<_>) = outage.gaps.iter().partition(|gap| gap.severity == Severity::Critical);
-    let gaps = if lasting.is_empty() { &passing } else { &lasting };
+    let effect_of = |gap: &Gap| match (gap.loses_writes, gap.severity == Severity::Critical) {
+        (true, _) => (2, "lost writes for"),
+        (false, true) => (1, "lasting trouble for"),
+        (false, false) => (0, "a short or partial effect on"),
+    };
+    let worst @ (_, effect) = outage.gaps.iter().map(effect_of).max().unwrap_or_default();
+    let gaps = Vec::from_iter(outage.gaps.iter().filter(|gap| effect_of(gap) == worst));
     let subjects =
         BTreeSet::from_iter(gaps.iter().map(|gap| if gap.subject == "cluster" { "the cluster" } else { &gap.subject }));
     let more = subjects.len().checked_sub(MOST_GAPS).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
-    let effect = if lasting.is_empty() { "a short or partial effect on" } else { "lasting trouble for" };
     format!("{effect} {}{}.", joined(subjects.iter().take(MOST_GAPS)), more.unwrap_or_default())
 }
