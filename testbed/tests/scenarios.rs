@@ -3,11 +3,12 @@
 use std::path::Path;
 use std::str::FromStr;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::lab::images::Engine;
 use pontoon_testbed::lab::{Bucket, Pace, Site};
 use pontoon_testbed::world::{Scenario, Settings, World, run_scenarios};
-use pontoon_testbed::{scenarios, skip};
+use pontoon_testbed::{scenarios, skip, until};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -37,12 +38,31 @@ const THREE_SITES: Cluster = Cluster {
 };
 const UNASKED: Cluster = Cluster {
     name: "unasked",
-    scenarios: &[scenarios![each_site_loses_power_and_every_verdict_was_true]],
+    scenarios: &[scenarios![
+        each_site_loses_power_and_every_verdict_was_true,
+        unlogged_rows_outlive_the_restarts_of_a_protected_database
+    ]],
     shape: |usual| Settings { second_copies: true, replicas: 2, ..usual },
 };
 
 fn each_site_loses_power_and_every_verdict_was_true(world: &World) -> Result<()> {
     Site::THREE.into_iter().try_for_each(|site| world.check_verdicts_without(site))
+}
+
+fn unlogged_rows_outlive_the_restarts_of_a_protected_database(World { lab, .. }: &World) -> Result<()> {
+    let sql = |query| lab.ok(&["db", "connect", "sessions", "--", "-qAtc", query]);
+    lab.ok(&["db", "create", "postgres", "sessions"])?;
+    lab.ok(&["protect", "sessions", "--yes"])?;
+    ensure!(lab.json(&["db", "show", "sessions"])?["replication"]["settled"] == true, "it has no standby");
+    sql("CREATE UNLOGGED TABLE visits AS SELECT 7")?;
+    until("a replica to replace the standby", PATIENCE * 4, || {
+        let data = lab.ok(&["volume", "show", "--app", "sessions"])?;
+        ensure!(data.contains("in sync;"), "{data}");
+        Ok(())
+    })?;
+    lab.ok(&["restart", "--app", "sessions"])?;
+    ensure!(sql("TABLE visits")?.trim() == "7", "the row is gone");
+    lab.ok(&["db", "remove", "sessions", "--yes"]).map(drop)
 }
 
 #[test]

@@ -7,15 +7,12 @@ use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
 use pontoon_kit::next_tick;
+use pontoon_model::{Host, MemoryBytes};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// A disk with less free space is nearly full: this is enough for an image, a bundle and some logs …
-const MIN_FREE: u64 = 1024 * 1024 * 1024;
-/// … or this fraction (1/20) of a small disk.
-const MIN_FREE_PART: u64 = 20;
 /// With less free space, a build could fill the disk: the first one of a language takes up to 2 GB …
-const FREE_FOR_BUILD: u64 = 4 * MIN_FREE;
+const FREE_FOR_BUILD: u64 = 4 << 30;
 /// … or with less than this fraction (1/4) of a small disk.
 const FREE_FOR_BUILD_PART: u64 = 4;
 /// Interval of the checks.
@@ -105,7 +102,7 @@ pub(crate) fn check_room(folder: &Path, bytes: u64) -> io::Result<()> {
 /// Once low, a disk must have twice the minimum free, so that a host near the limit does not change its state all the
 /// time.
 fn is_low(free_blocks: u64, all_blocks: u64, block_bytes: u64, was: bool) -> bool {
-    let min_free = (all_blocks.saturating_mul(block_bytes) / MIN_FREE_PART).min(MIN_FREE);
+    let min_free = Host::min_free_disk(MemoryBytes(all_blocks.saturating_mul(block_bytes))).0;
     free_blocks.saturating_mul(block_bytes) < if was { 2 * min_free } else { min_free }
 }
 

@@ -672,7 +672,11 @@ fn rows_of_adoption(text: &mut Samples, deployment: &Deployment) {
 }
 
 fn sites() -> Sites {
-    Sites { failover: Some(Failover::Auto), round_trips: [(name("east"), [(name("west"), 12)].into())].into() }
+    Sites {
+        failover: Some(Failover::Auto),
+        round_trips: [(name("east"), [(name("west"), 12)].into())].into(),
+        too_full: [(name("web"), [name("a")].into())].into(),
+    }
 }
 
 fn rows_of_second_copies(text: &mut Samples) {
@@ -682,7 +686,7 @@ fn rows_of_second_copies(text: &mut Samples) {
     for of in [ProtectionScope::Cluster, ProtectionScope::App(name("web"))] {
         row(text, "SetSecondCopies.of", &SetSecondCopies { of, is_on: false });
     }
-    let mut copies = Copies { has_default_mirror: true, ..copies(at) };
+    let mut copies = Copies { has_default_mirror: true, rules_out_standby: true, ..copies(at) };
     copies.ended[0].action = VolumeAction::Mirror;
     row(text, "CopiesRow.has_default_mirror", &CopiesRow { app: name("web"), copies });
     row(text, "TaskStep::Mirrored", &AdvanceVolumeTask { app: name("web"), attempt: 7, step: TaskStep::Mirrored });
@@ -1442,7 +1446,7 @@ fn commands_with_later_fields() -> Vec<Command> {
             reports: [(
                 ServoId(3),
                 MemberReport {
-                    disk: MemberDisk { is_unchecked: true, progress: Some(9) },
+                    disk: MemberDisk { is_unchecked: true, progress: Some(9), has_unreplicated_data: true },
                     ..member_report(MemberState::Starting)
                 },
             )]

@@ -78,7 +78,9 @@ fn new_volumes_get_a_replica_without_a_restart_and_again_after_a_failover() {
     assert!(is_mirrored(&world));
     assert_eq!(protection::needed(&world.state, &app()), None);
     for _ in 0..2 {
+        assert!(!protection::has_second_copy(&world.state, &app()));
         bring_into_sync(&mut world);
+        assert!(protection::has_second_copy(&world.state, &app()));
         let (old, replica) = (host(&world), copies(&world).replica.unwrap().host);
         lose(&mut world, old.as_str());
         assert!(fails_over(&world));
@@ -206,10 +208,31 @@ fn the_replica_goes_to_the_nearest_site() {
     for (west, north, nearest) in [(80, 12, "c"), (12, 80, "b")] {
         let mut world = with_new_app(Failover::Auto);
         let round_trips = [(name("east"), [(name("north"), north), (name("west"), west)].into())].into();
-        world.apply(NoteSites { sites: Sites { failover: Some(Failover::Auto), round_trips } }).unwrap();
+        let sites = Sites { round_trips, ..world.state.protection().sites.clone() };
+        world.apply(NoteSites { sites }).unwrap();
         advance(&mut world);
         assert_eq!(copies(&world).replica.unwrap().host.as_str(), nearest);
     }
+}
+
+pub fn note_too_full(world: &mut World, owner: AppName, hosts: &[&str]) {
+    let too_full = [(owner, hosts.iter().map(|host| name(host)).collect())].into();
+    world.apply(NoteSites { sites: Sites { too_full, ..world.state.protection().sites.clone() } }).unwrap();
+}
+
+#[test]
+fn a_first_copy_leaves_a_disk_that_is_too_small_for_it() {
+    let mut world = with_new_app(Failover::Auto);
+    let step = volume_replica::next_step(&world.state, &app(), world.input().now).unwrap();
+    assert_eq!(step, ReplicaStep::Add(name("b")));
+    world.apply(AdvanceReplica { app: app(), step }).unwrap();
+    note_too_full(&mut world, app(), &["b"]);
+    bring_into_sync(&mut world);
+    assert_eq!(copies(&world).replica.unwrap().host.as_str(), "c");
+
+    let mut world = with_older_app(Failover::Auto);
+    note_too_full(&mut world, app(), &["b", "c"]);
+    refused(world.apply(Protect { owner: app() }), RejectedKind::Conflict, "free disk space");
 }
 
 #[test]

@@ -122,7 +122,9 @@ impl Outputs {
             }
             // Otherwise a switchover could begin before the next report.
             let is_current = matches!(state, MemberState::Streaming | MemberState::Serving { .. });
-            let disk = MemberDisk { is_unchecked: self.is_unchecked && !is_current, progress };
+            let had_unreplicated_data = old.as_ref().is_some_and(|old| old.disk.has_unreplicated_data);
+            let has_unreplicated_data = had_unreplicated_data && matches!(state, MemberState::Serving { .. });
+            let disk = MemberDisk { is_unchecked: self.is_unchecked && !is_current, progress, has_unreplicated_data };
             let report = MemberReport { epoch: self.epoch, state, unreachable, notes, disk };
             let is_new = old.as_ref() != Some(&report);
             if is_new {
@@ -149,6 +151,14 @@ impl Outputs {
             let old = report.notes.clone();
             change(&mut report.notes);
             report.notes != old
+        });
+    }
+
+    /// It stays in the reports for as long as the member serves.
+    fn note_unreplicated_data(&self, has_any: bool) {
+        self.host.reports.send_if_modified(|all| {
+            let disk = all.get_mut(&self.servo).map(|report| &mut report.disk);
+            disk.is_some_and(|disk| std::mem::replace(&mut disk.has_unreplicated_data, has_any) != has_any)
         });
     }
 

@@ -91,6 +91,7 @@ pub struct Cluster {
     pub sabotage: Option<Sabotage>,
     /// Whether clients of Valkey count a write only once `WAIT 1` has confirmed it.
     pub clients_wait: bool,
+    pub has_unlogged_table: bool,
     /// Hosts that reach no other host. `world.silent` has those that reach no controller.
     pub cut_off: BTreeSet<HostName>,
     pub acknowledged: BTreeSet<u64>,
@@ -125,13 +126,14 @@ impl Cluster {
         Self::around(world)
     }
 
-    fn around(world: World) -> Self {
+    pub fn around(world: World) -> Self {
         let first = Disk { wal: vec![Record { timeline: 1, number: 0 }], ..Disk::default() };
         Self {
             hosts: world.state.hosts().map(|host| host.name.clone()).collect(),
             world,
             sabotage: None,
             clients_wait: true,
+            has_unlogged_table: false,
             cut_off: BTreeSet::new(),
             acknowledged: BTreeSet::new(),
             changes: Vec::new(),
@@ -316,7 +318,8 @@ impl Cluster {
                 let has_progress =
                     running.orders.engine == Engine::Valkey && matches!(state, MemberState::Detached { .. });
                 let progress = has_progress.then(|| self.disks[&id].wal.len() as u64);
-                let disk = MemberDisk { is_unchecked: !running.is_checked, progress };
+                let has_unreplicated_data = self.has_unlogged_table && matches!(state, MemberState::Serving { .. });
+                let disk = MemberDisk { is_unchecked: !running.is_checked, progress, has_unreplicated_data };
                 running.report =
                     Some(MemberReport { epoch, state, unreachable: BTreeSet::new(), notes: Default::default(), disk });
             }

@@ -170,7 +170,7 @@ async fn what_the_cluster_would_refuse_is_named() {
         11: web v1 has no process wroker; it has: web
         12: web has no live release with volumes
         13: hold_ms is 70000; it must be from 0 to 60000
-        14: 2 replicas need as many hosts, but only 1 can run orders (there is no other host for the data of orders; add one). Each needs 256M of free memory, the architecture of a and an up-to-date agent; add a host, or see `pontoon host list`
+        14: 2 replicas need as many hosts, but only 1 can run orders (there is no other host for the data of orders; add one). Each needs 256M of free memory, disk space for its data, the architecture of a and an up-to-date agent; add a host, or see `pontoon host list`
         18: large would not start: there is no capacity for its servos: 0 of 1 host fits: 1 lacks 3G of memory (the most free is 768M). Free memory, add a host, or scale down
     "#]].assert_eq(&plan.refusals(&api, TOKEN).await);
 

@@ -80,6 +80,6 @@ impl std::fmt::Display for MissingCopy {
             Some(disk) => write!(f, "{} of disk space", MemoryBytes(disk.0.max(1).next_multiple_of(1 << 20)))?,
             None => f.write_str("as much disk space as its data")?,
         }
-        f.write_str(if *restarts { ", and one restart" } else { "" })
+        f.write_str(if *restarts { "; it restarts once" } else { "" })
     }
 }

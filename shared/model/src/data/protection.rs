@@ -1,10 +1,10 @@
 //! What the cluster needs to know to give all data a second copy (docs/decisions/0080).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Failover, SiteName, Timestamp, wire};
+use crate::{AppName, Failover, HostName, SiteName, Timestamp, wire};
 
 #[wire]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,10 +28,16 @@ pub struct Sites {
     pub failover: Option<Failover>,
     /// In milliseconds. Each pair is listed under the name that sorts first.
     pub round_trips: BTreeMap<SiteName, BTreeMap<SiteName, u32>>,
+    /// For each app or group, the hosts with too little free disk space for a copy of its volumes.
+    pub too_full: BTreeMap<AppName, BTreeSet<HostName>>,
 }
 
 impl Sites {
     pub fn round_trip_ms(&self, one: &SiteName, other: &SiteName) -> Option<u32> {
         self.round_trips.get(one.min(other))?.get(one.max(other)).copied()
+    }
+
+    pub fn is_too_full(&self, host: &HostName, owner: &AppName) -> bool {
+        self.too_full.get(owner).is_some_and(|hosts| hosts.contains(host))
     }
 }

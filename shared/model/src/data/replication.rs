@@ -175,7 +175,7 @@ pub struct MemberReport {
     pub disk: MemberDisk,
 }
 
-/// What shows whether a member's disk is its newest. It may have lost power, or have been put back to an earlier state.
+/// How a member's disk may differ from the others. It may have lost power, or have been put back to an earlier state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberDisk {
     /// Since its container started, it has neither caught up with a primary nor won an election.
@@ -183,6 +183,8 @@ pub struct MemberDisk {
     /// Of Valkey, which forgets its offset when it stops: an offset in its timeline that the primary's disk has too.
     /// A standby has a higher one than its primary only if that has gone back in time.
     pub progress: Option<u64>,
+    /// Of the primary of PostgreSQL: it has unlogged tables or logical replication slots, which no standby gets.
+    pub has_unreplicated_data: bool,
 }
 
 /// What people should know about a member. No decision depends on it.

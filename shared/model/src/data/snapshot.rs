@@ -469,6 +469,9 @@ pub struct Copies {
     /// Whether the servos have started with a mirror that the cluster chose, so that a replica needs no restart.
     #[since(8)]
     pub has_default_mirror: bool,
+    /// Whether its default standby lacked some of the data, so that it gets a replica of its volume instead.
+    #[since(8)]
+    pub rules_out_standby: bool,
 }
 
 /// How many snapshots are kept, and for how long. Lower numbers take effect only after the time for which the trash keeps things.

@@ -115,6 +115,11 @@ impl Host {
         self.state == HostState::Lost || self.facts.drained_since.is_some()
     }
 
+    /// A disk with less free space is nearly full: enough for an image, a bundle and some logs, or 1/20 of a small disk.
+    pub fn min_free_disk(total: MemoryBytes) -> MemoryBytes {
+        MemoryBytes(total.0 / 20).min(MemoryBytes::mib(1024))
+    }
+
     /// Whether its disk is nearly full. Its agent then reports no capacity at all; running servos stay.
     pub fn is_low_on_disk(&self) -> bool {
         self.capacity == Capacity::default() && !self.facts.docker_silent

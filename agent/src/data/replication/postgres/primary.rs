@@ -19,6 +19,8 @@ const PROMOTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Controllers that have a leader answer the report of a crash much sooner, and a failover is faster than crash recovery.
 const ELECTION_WAIT: Duration = Duration::from_secs(5);
 const ACCOUNTS_RETRY: Duration = Duration::from_secs(10);
+/// Between two searches for data that standbys lack. Each lists all files.
+const SEARCH_EVERY: Duration = Duration::from_secs(10);
 /// For how long it is watched closely while clients wait.
 const EAGER: Duration = Duration::from_secs(5);
 
@@ -33,6 +35,10 @@ const STATUS: &str = r"SELECT pg_is_in_recovery() AS in_recovery, current_settin
         SELECT application_name AS name, coalesce(flush_lsn - '0/0', 0) AS flushed, replay_lsn - '0/0' AS replayed
         FROM pg_stat_replication WHERE pid = active_pid) standby)), '{}')
      FROM pg_replication_slots WHERE slot_name ~ '^pontoon_m\d+$') AS slots";
+/// Each unlogged table has a file whose name ends in `_init`. Unlike the catalog, these show from any database.
+const HAS_UNREPLICATED_DATA: &str = r"SELECT
+    EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary)
+    OR EXISTS (SELECT FROM pg_database, pg_ls_dir('base/' || oid, true, false) file WHERE file LIKE '%\_init')";
 /// ALTER SYSTEM writes only to a file, so standbys get its settings from this table. They leave out the same lines (`without_ours`).
 const STORE_SETTINGS: &str = r"CREATE TABLE IF NOT EXISTS public.pontoon_settings (content bytea NOT NULL);
     WITH old AS (DELETE FROM public.pontoon_settings) INSERT INTO public.pontoon_settings SELECT convert_to(regexp_replace(
@@ -68,6 +74,7 @@ pub(super) struct Leading {
     is_noted: bool,
     /// When to bring roles and passwords up to date, unless that is done.
     accounts_due: Option<Instant>,
+    search_due: Instant,
     /// What was last applied.
     password: Option<String>,
     settings: String,
@@ -75,8 +82,8 @@ pub(super) struct Leading {
 
 impl Default for Leading {
     fn default() -> Self {
-        let (since, settings) = (Instant::now(), String::new());
-        Self { admission: Admission::default(), is_noted: false, accounts_due: Some(since), password: None, settings }
+        let (admission, now, settings) = (Admission::default(), Instant::now(), String::new());
+        Self { admission, is_noted: false, accounts_due: Some(now), search_due: now, password: None, settings }
     }
 }
 
@@ -198,6 +205,10 @@ impl Step<'_> {
         if leading.settings != status.settings {
             self.server.execute(STORE_SETTINGS).await?;
             leading.settings.clone_from(&status.settings);
+        }
+        if leading.search_due <= Instant::now() {
+            self.outputs.note_unreplicated_data(self.server.execute(HAS_UNREPLICATED_DATA).await? == "t");
+            leading.search_due = Instant::now() + SEARCH_EVERY;
         }
         self.outputs.note(|notes| notes.has_asynchronous_commits = status.is_asynchronous);
         let lag = |(id, standby): (&MemberId, &Option<Standby>)| {

@@ -75,8 +75,8 @@ pub(super) async fn show(session: &Session) -> anyhow::Result<()> {
 fn describe(copies: &SecondCopies) -> String {
     let word = |is_on: bool| if is_on { "on" } else { "off" };
     let failover = match copies.failover {
-        Some(Failover::Auto) => "automatic",
-        Some(Failover::Manual) => "by hand, until there are controllers in three sites",
+        Some(Failover::Auto) => "automatic, to a copy that has every answered write",
+        Some(Failover::Manual) => "manual; an automatic one needs controllers in three sites",
         None => "none: copies need hosts in two sites, and a finalized upgrade",
     };
     let mut lines = vec![("second copies", word(copies.enabled).to_owned()), ("failover", failover.to_owned())];

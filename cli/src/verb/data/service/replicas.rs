@@ -135,7 +135,7 @@ async fn until(
 pub(crate) async fn until_replicated(session: &Session, name: &AppName) -> anyhow::Result<Service> {
     let (progress, began, mut last_fine) = (Progress::start(), Instant::now(), Instant::now());
     let mut is_settled = |service: &Service| {
-        let replication = service.replication.as_ref().context("somebody has made it a single server again")?;
+        let replication = service.replication.as_ref().context("its standby was removed meanwhile")?;
         let members = &replication.members;
         if replication.settled {
             return Ok(true);

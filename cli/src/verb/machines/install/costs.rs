@@ -59,9 +59,9 @@ mod tests {
         let missing = vec![missing("shop", 0, true), missing("shop-db", 256, false)];
         let copies = SecondCopies { enabled: true, missing, ..SecondCopies::default() };
         let third = describe(&copies, 3, Some(12)).unwrap();
-        let lines = ["shop: 40M of disk space, and one restart\n", "shop-db: 256M of memory and 40M of disk space\n"];
+        let lines = ["shop: 40M of disk space; it restarts once\n", "shop-db: 256M of memory and 40M of disk space\n"];
         assert!(third.contains("about 12 ms") && lines.iter().all(|line| third.contains(line)), "{third}");
-        assert!(describe(&copies, 2, None).unwrap().contains("shop-db: 40M of disk space, and one restart"));
+        assert!(describe(&copies, 2, None).unwrap().contains("shop-db: 40M of disk space; it restarts once"));
         assert_eq!(describe(&SecondCopies { failover: Some(Failover::Auto), ..copies }, 4, None), None);
     }
 }

@@ -2,7 +2,7 @@
 
 use pontoon_model::{App, AppName, Layout, ProjectName, Release, VolumeAction};
 
-use super::{Change, check, failover, has_mirror, is_declined, needed, takes_standby};
+use super::{Change, check, failover, has_mirror, has_unreplicated_data, is_declined, needed, takes_standby};
 use crate::data::commands::{NoteSites, Protect, ProtectionScope, SetSecondCopies, StartVolumeTask};
 use crate::level::SECOND_COPIES;
 use crate::outcome::{Outcome, Rejected, Reply};
@@ -71,7 +71,7 @@ impl State {
         check(self, owner, change)?;
         match change {
             Change::Mirror => self.start_volume_task(&StartVolumeTask::new(owner.clone(), VolumeAction::Mirror)),
-            Change::RemoveStandby => self.remove_members(owner).map(|()| Reply::Done),
+            Change::RemoveStandby => self.remove_default_standby(owner),
             Change::AddStandby => {
                 self.check_replicable(owner, Layout::Two)?;
                 self.add_replication(owner, Layout::Two, true);
@@ -81,12 +81,23 @@ impl State {
         }
     }
 
+    fn remove_default_standby(&mut self, owner: &AppName) -> Outcome {
+        let lacks_data = self.replication_of(owner).is_some_and(|row| has_unreplicated_data(row));
+        self.remove_members(owner)?;
+        if lacks_data {
+            self.change_copies(owner, |copies| copies.rules_out_standby = true);
+        }
+        Ok(Reply::Done)
+    }
+
     /// Before a servo of `release` is placed. A mirror can only be put below volumes that no container has.
     pub(crate) fn choose_mirror(&mut self, owner: &AppName, release: &Release, are_unused: bool) {
         let is_possible = !release.settings.declines_replica && self.replication_of(owner).is_none();
         match failover(self, owner).filter(|_| is_possible) {
             None => self.set_default_mirror(owner, false),
-            Some(failover) if are_unused && !takes_standby(release, failover) => self.set_default_mirror(owner, true),
+            Some(failover) if are_unused && !takes_standby(self, owner, release, failover) => {
+                self.set_default_mirror(owner, true);
+            }
             Some(_) => {}
         }
     }

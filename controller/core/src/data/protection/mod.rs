@@ -9,7 +9,8 @@ pub mod turns;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::{
-    App, AppName, Capability, ClusterProtection, Failover, Layout, ProjectName, Release, SiteName, Stage, Timestamp,
+    App, AppName, Capability, ClusterProtection, Failover, Layout, ProjectName, Release, ReplicationRow, SiteName,
+    Stage, Timestamp,
 };
 
 use super::commands::StartVolumeTask;
@@ -82,23 +83,45 @@ pub fn needed_with(state: &State, owner: &AppName, of_sites: Option<Failover>) -
     if let Some(row) = state.replication_of(owner) {
         // As after a rescue on one machine.
         let has_no_place = of_sites.is_none() && row.term.stage == Stage::Single;
-        return (row.is_default && (has_no_place || !is_on(state, owner))).then_some(Change::RemoveStandby);
+        let prefers_replica = has_unreplicated_data(row) && !has_tried_replica(state, owner);
+        let is_unwanted = has_no_place || !is_on(state, owner) || prefers_replica;
+        return (row.is_default && is_unwanted).then_some(Change::RemoveStandby);
     }
     state.volumes_of(owner).filter(|row| !row.volumes.is_empty() && !state.is_former_primary(owner))?;
     let release = state.releases_with_volumes(owner).next()?;
     let failover =
         of_sites.filter(|_| is_eligible(state, owner) && volume_replica::declared(state, owner).is_none())?;
-    if takes_standby(release, failover) {
+    if takes_standby(state, owner, release, failover) {
         return Some(Change::AddStandby);
     }
     (!has_mirror(state, owner)).then_some(Change::Mirror)
 }
 
 /// Without a quorum, the commits of two members wait for both. So with two sites, PostgreSQL is treated like any files.
-fn takes_standby(Release { settings, .. }: &Release, failover: Failover) -> bool {
+fn takes_standby(state: &State, owner: &AppName, Release { settings, .. }: &Release, failover: Failover) -> bool {
     let service = settings.service.as_ref();
     let has_members = service.is_some_and(|one| one.has_wal() && one.supports.contains(&Capability::Replicas));
-    has_members && settings.volumes.len() == 1 && failover == Failover::Auto
+    // A standby that lacks some tables is better than a replica that lacks the last minute of all.
+    let is_ruled_out = has_tried_replica(state, owner) && !volume_replica::only_gets_updates(state, owner);
+    has_members && settings.volumes.len() == 1 && failover == Failover::Auto && !is_ruled_out
+}
+
+fn has_tried_replica(state: &State, owner: &AppName) -> bool {
+    state.copies_of(owner).is_some_and(|copies| copies.rules_out_standby)
+}
+
+/// Members restart by a switchover, which would lose that data. A single server keeps it.
+pub fn has_unreplicated_data(row: &ReplicationRow) -> bool {
+    row.primary().and_then(|primary| primary.report.as_ref()).is_some_and(|report| report.disk.has_unreplicated_data)
+}
+
+/// Whether a standby or a replica in another site follows its writes now, whoever has asked for that.
+pub fn has_second_copy(state: &State, owner: &AppName) -> bool {
+    let Some(row) = state.replicated(owner) else {
+        return volume_replica::readiness(state, owner) == volume_replica::Readiness::Ready;
+    };
+    let members = replication::Members { state, row };
+    members.sites(members.voters().filter(|(_, member)| members.is_well(member))).len() > 1
 }
 
 pub(crate) fn has_mirror(state: &State, owner: &AppName) -> bool {

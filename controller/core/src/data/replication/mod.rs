@@ -265,6 +265,7 @@ fn fitting<'a>(
     hosts.retain(|host| {
         knows(host, layout) && first.is_none_or(|first| first.facts.architecture == host.facts.architecture)
     });
+    hosts.retain(|host| !state.protection().sites.is_too_full(&host.name, app));
     hosts.sort_by_key(|host| Reverse(placement::free(state, host)));
     Ok(hosts)
 }
@@ -310,8 +311,8 @@ pub fn check_room(
     match found >= wanted {
         true => Ok(()),
         false => Err(Rejected::conflict(format!(
-            "{wanted} replicas need as many hosts, but only {found} can run {app}{why}. Each needs {memory} of free memory, the \
-             architecture of {first} and an up-to-date agent; {fewer}add a host, or see `pontoon host list`"
+            "{wanted} replicas need as many hosts, but only {found} can run {app}{why}. Each needs {memory} of free memory, \
+             disk space for its data, the architecture of {first} and an up-to-date agent; {fewer}add a host, or see `pontoon host list`"
         ))),
     }
 }

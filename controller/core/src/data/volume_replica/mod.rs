@@ -47,6 +47,12 @@ pub fn is_default(state: &State, app: &AppName) -> bool {
     declared(state, app).is_none() && wanted(state, app).is_some()
 }
 
+/// Whether its host cannot stream to a default replica, which therefore never takes over by itself.
+pub fn only_gets_updates(state: &State, app: &AppName) -> bool {
+    is_default(state, app)
+        && current(state, app).is_some_and(|one| matches!(one.streaming, Streaming::Unavailable { .. }))
+}
+
 /// How far a replica has got that somebody has asked for.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Readiness {
@@ -123,6 +129,12 @@ pub fn new_host(state: &State, row: &VolumesRow) -> Result<HostName, Rejected> {
     if hosts.is_empty() {
         return Err(Rejected::conflict("no host in another site is up, has room, and runs this version of Pontoon"));
     }
+    hosts.retain(|host| !state.protection().sites.is_too_full(&host.name, &row.app));
+    if hosts.is_empty() {
+        return Err(Rejected::conflict(
+            "no host in another site has enough free disk space for a copy; free some space, or add a host",
+        ));
+    }
     let hosts = volumes::of_architecture(hosts, volumes::data_architecture(state, &row.app), &row.app)?;
     let replicas_on = |host: &Host| {
         let is_there = |other: &&Arc<CopiesRow>| other.copies.replica.as_ref().is_some_and(|one| one.host == host.name);
@@ -159,7 +171,8 @@ pub fn next_step(state: &State, app: &AppName, now: Timestamp) -> Option<Replica
             let is_away =
                 host.state == HostState::Lost && replica.synced_at.is_none_or(|at| now.since(at) > REPLACED_AFTER);
             let is_drained = host.facts.drained_since.is_some();
-            (is_away || is_drained || row.is_some_and(|row| site(&row.host) == Some(&host.site)))
+            let is_too_full = replica.synced_at.is_none() && state.protection().sites.is_too_full(&host.name, app);
+            (is_away || is_drained || is_too_full || row.is_some_and(|row| site(&row.host) == Some(&host.site)))
                 && other_host().is_some()
         }
     };

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use pontoon_model::{
-    AppName, HostName, HostState, Leftover, Location, ReleaseNumber, ReleaseSettings, Servo, Timestamp, Volume,
-    VolumeSettings, VolumesRow,
+    AppName, Desired, HostName, HostState, Leftover, Location, ReleaseNumber, ReleaseSettings, Servo, Timestamp,
+    Volume, VolumeSettings, VolumesRow,
 };
 
 use crate::data::commands::{ForgetLeftover, PlaceVolumes, PruneVolumes, RemoveVolume};
@@ -19,7 +19,9 @@ impl State {
         };
         let app = &self.data_owner(app).clone();
         let are_new = self.volumes_of(app).is_none_or(|row| row.volumes.is_empty());
-        let are_unused = are_new || self.volume_users(app).all(|servo| servo.host != *host);
+        // The agent starts the server of a service only when the last one has ended.
+        let is_replaced = |servo: &Servo| release.settings.service.is_some() && servo.desired == Desired::Stop;
+        let are_unused = are_new || self.volume_users(app).all(|servo| servo.host != *host || is_replaced(servo));
         let new = || VolumesRow { app: app.clone(), host: host.clone(), volumes: Default::default() };
         let mut row = self.volumes.get(app).map_or_else(new, |row| VolumesRow::clone(row));
         let (known, generation, created_at) = (row.volumes.len(), self.header.index, self.header.time);

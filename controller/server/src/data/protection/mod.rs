@@ -1,5 +1,6 @@
 //! Second copies without asking: their settings, and what people are told. All decisions are the core's.
 
+mod room;
 pub(crate) mod task;
 
 use std::collections::BTreeSet;
@@ -58,20 +59,26 @@ fn longest_nearest(sites: &Sites) -> Option<u32> {
     names.iter().filter_map(|one| names.iter().filter_map(|other| sites.round_trip_ms(one, other)).min()).max()
 }
 
-/// For `pontoon status`.
+/// For `pontoon status`. It names no app, since everybody sees it.
 pub(crate) fn summary(state: &State) -> Option<String> {
-    let text = match (state.protection().sites.failover?, state.protection().second_copies) {
-        (_, Some(false)) => "off; `pontoon protect --cluster` turns them on",
-        (Failover::Auto, _) => {
-            "in another site, and take over by themselves; `pontoon status --sites` has the verdicts"
-        }
+    let failover = state.protection().sites.failover?;
+    let owners = state.volumes().filter(|row| !row.volumes.is_empty() && state.primary_of(&row.app).is_none());
+    let are_copied = Vec::from_iter(owners.map(|row| protection::has_second_copy(state, &row.app)));
+    let copied = are_copied.iter().filter(|is_copied| **is_copied).count();
+    let count = match are_copied.len() {
+        0 => "no app has data yet".to_owned(),
+        all => format!("in another site for {copied} of {all} apps and databases with data"),
+    };
+    let advice = match (failover, state.protection().second_copies) {
+        (_, Some(false)) => "they are off for the cluster, and `pontoon protect --cluster` turns them on",
+        (Failover::Auto, _) => "`pontoon status --sites` says what the loss of each site would cost",
         (Failover::Manual, _) => {
-            "in another site, but take over by themselves only with controllers in three. If a site is lost for good, \
-             run `pontoon volume failover` for each of its apps. If that leaves no quorum, run `pontoon controller \
+            "they take over by themselves only with controllers in three sites. If a site is lost for good, run \
+             `pontoon volume failover` for each of its apps. If that leaves no quorum, run `pontoon controller \
              recover` first (docs/cluster/replace-controller.md)"
         }
     };
-    Some(text.to_owned())
+    Some(format!("{count}; {advice}"))
 }
 
 pub(crate) async fn set_of_cluster(
@@ -105,7 +112,7 @@ pub(crate) async fn set_of_app(
     let (mut outcomes, index) = api.cluster.propose_all(key, vec![set.into(), begin]).await?;
     let begun = outcomes.pop().transpose();
     outcomes.pop().transpose()?;
-    let kept = format!("the setting of {owner} has changed, and the cluster follows it as soon as it can");
+    let kept = format!("the setting of {owner} was saved, but its copy has not changed yet; the cluster keeps trying");
     begun.map_err(|rejected| ApiError::from(rejected).within(&kept))?;
     Ok(Applied { index, body: Changed { index, ..Changed::default() } })
 }

@@ -37,9 +37,14 @@ impl LeaderTask for Protector {
             }
             let known = &state.protection().sites;
             let mut sites = Sites { failover: self.failover(&state), ..known.clone() };
-            if sites.failover.is_some() && measured_at.is_none_or(|at| at.elapsed() >= MEASURE_EVERY) {
+            let is_due = sites.failover != known.failover || measured_at.is_none_or(|at| at.elapsed() >= MEASURE_EVERY);
+            if sites.failover.is_none() {
+                sites.too_full.clear();
+            } else if is_due {
                 measured_at = Some(Instant::now());
                 sites.round_trips = renewed(known, Graph::gather(&self.0).await.round_trips(&state));
+                let usage = self.0.usage.of_all(self.0.consensus.id(), &self.0.members.peers).await;
+                sites.too_full = super::room::too_full(&state, &usage);
             }
             let is_window_open = maintenance::window(state.maintenance(), feed.now()).is_open;
             if sites != *known {
@@ -89,8 +94,8 @@ mod tests {
     fn a_round_trip_is_recorded_again_only_if_its_line_has_changed() {
         let [fra, nyc]: [SiteName; 2] = ["fra", "nyc"].map(|name| name.parse().unwrap());
         let with = |known: &Sites, millis| Sites {
-            failover: None,
             round_trips: renewed(known, [(fra.clone(), nyc.clone(), millis)]),
+            ..Sites::default()
         };
         let first = with(&Sites::default(), 80);
         let recorded = [78, 120, 20, 400].map(|millis| with(&first, millis).round_trip_ms(&nyc, &fra).unwrap());

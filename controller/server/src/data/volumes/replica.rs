@@ -9,7 +9,7 @@ use pontoon_core::State;
 use pontoon_core::command::{AdvanceReplica, ReplicaStep};
 use pontoon_core::data::volume_replica;
 use pontoon_kit::next_tick;
-use pontoon_model::{AppName, HostName, HostState, Replica, Streaming, VolumeAction};
+use pontoon_model::{AppName, Failover, HostName, HostState, Replica, Streaming, VolumeAction};
 use pontoon_proto::volumes::Reading;
 use pontoon_proto::{Purpose, TunnelPart};
 use tokio::time::{sleep, timeout};
@@ -125,7 +125,7 @@ impl Copier {
 pub(crate) fn describe(state: &State, app: &AppName) -> Option<volumes::Replica> {
     let replica = volume_replica::current(state, app);
     // The replica of older volumes stays until a person has chosen, also if it was turned off.
-    let until_choice = replica.and(state.older_volumes(app)).map(|_| pontoon_model::Failover::Manual);
+    let until_choice = replica.and(state.older_volumes(app)).map(|_| Failover::Manual);
     let (failover, row) = volume_replica::wanted(state, app).or(until_choice).zip(state.volumes_of(app))?;
     let is_down = |host: &&HostName| !state.host_is(host, HostState::Up);
     let down = [Some(&row.host), replica.map(|replica| &replica.host)].into_iter().flatten().find(is_down);
@@ -142,7 +142,7 @@ pub(crate) fn describe(state: &State, app: &AppName) -> Option<volumes::Replica>
         Streaming::Alone { why, .. } => (StreamState::Alone, Some(why)),
     };
     Some(volumes::Replica {
-        failover,
+        failover: if volume_replica::only_gets_updates(state, app) { Failover::Manual } else { failover },
         host: replica.map(|replica| replica.host.clone()),
         synced_at: replica.and_then(|replica| replica.synced_at),
         interval_secs: replica.map_or(Replica::INTERVAL, Replica::interval).as_secs(),

@@ -64,6 +64,11 @@ pub(super) fn gap_of(
             let step = format!("find it with \\drds in `pontoon db connect {app}`, and reset it");
             (GapKind::Data, Warning, what.into(), Some(step))
         }
+        Effect::ElectsPrimary if state.replicated(app).is_some_and(|row| protection::has_unreplicated_data(row)) => {
+            let what = "pauses until a standby has taken over, and loses no commit, but the rows of its unlogged \
+                tables and its logical replication slots";
+            (GapKind::Data, Warning, what.into(), None)
+        }
         Effect::ElectsPrimary => {
             let what = "pauses until a standby has taken over, and loses no commit, except in sessions that turn synchronous_commit off";
             (GapKind::Data, Warning, what.into(), None)

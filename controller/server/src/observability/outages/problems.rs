@@ -78,8 +78,9 @@ fn is_expected(state: &State, gap: &Gap, now: Timestamp) -> bool {
 
 fn is_on_its_way(state: &State, owner: &AppName) -> bool {
     let has_host = state.volumes_of(owner).is_some_and(|row| volume_replica::new_host(state, row).is_ok());
-    let is_hindered = || matches!(volume_replica::readiness(state, owner), Readiness::Hindered(_));
-    state.replication_of(owner).is_some() || (has_host && !is_hindered())
+    let is_hindered = matches!(volume_replica::readiness(state, owner), Readiness::Hindered(_))
+        || volume_replica::only_gets_updates(state, owner);
+    state.replication_of(owner).is_some() || (has_host && !is_hindered)
 }
 
 fn problem(state: &State, site: &SiteName, gap: &Gap) -> Problem {
