@@ -40,6 +40,7 @@ const UNASKED: Cluster = Cluster {
     name: "unasked",
     scenarios: &[scenarios![
         each_site_loses_power_and_every_verdict_was_true,
+        a_service_without_volumes_answers_only_when_the_replica_has_the_write,
         unlogged_rows_outlive_the_restarts_of_a_protected_database
     ]],
     shape: |usual| Settings { second_copies: true, replicas: 2, ..usual },
@@ -47,6 +48,10 @@ const UNASKED: Cluster = Cluster {
 
 fn each_site_loses_power_and_every_verdict_was_true(world: &World) -> Result<()> {
     Site::THREE.into_iter().try_for_each(|site| world.check_verdicts_without(site))
+}
+
+fn a_service_without_volumes_answers_only_when_the_replica_has_the_write(world: &World) -> Result<()> {
+    world.check_front_waits_for_replica()
 }
 
 fn unlogged_rows_outlive_the_restarts_of_a_protected_database(World { lab, .. }: &World) -> Result<()> {

@@ -4,6 +4,7 @@
 
 mod backups;
 pub(crate) mod check;
+mod front;
 mod labels;
 mod leftovers;
 mod notes;

@@ -51,11 +51,15 @@ pub(in crate::runtime::docker) fn of_servo(settings: &DockerSettings, spec: &Ser
     labels
 }
 
-/// Whether only containers with the same volumes are on its network.
-pub(in crate::runtime::docker) fn is_in_group(labels: &HashMap<String, String>) -> bool {
-    let Some((network, origin)) = labels.get(GROUP).zip(origin(labels)) else { return false };
-    let owner = origin.data_owner;
-    [OwnNetwork::Group(owner.clone()), OwnNetwork::OpenGroup(owner)].iter().any(|own| own.to_string() == *network)
+/// The group that has the container's network to itself. The names of all other networks have a dot.
+pub(in crate::runtime::docker) fn group(labels: &HashMap<String, String>) -> Option<AppName> {
+    let network = labels.get(GROUP)?;
+    network.strip_prefix("group.").unwrap_or(network).parse().ok()
+}
+
+/// The app or group whose mirror holds the container's answers. A service without volumes answers for the others.
+pub(in crate::runtime::docker) fn answers_for(labels: &HashMap<String, String>) -> Option<AppName> {
+    group(labels).or_else(|| Some(origin(labels)?.data_owner))
 }
 
 pub(in crate::runtime::docker) fn is_one_off(labels: &HashMap<String, String>) -> bool {
@@ -102,6 +106,21 @@ mod tests {
     use super::*;
     use crate::runtime::docker::engine::mock::settings;
     use crate::testing::spec;
+
+    #[test]
+    fn a_service_without_volumes_answers_for_its_group() {
+        let (shop, own): (AppName, _) = ("shop".parse().unwrap(), spec(7).app);
+        for (network, owner) in [
+            (OwnNetwork::Group(shop.clone()), &shop),
+            (OwnNetwork::OpenGroup(shop.clone()), &shop),
+            (OwnNetwork::Project("shop".parse().unwrap()), &own),
+            (OwnNetwork::Offline(Some(shop.clone())), &own),
+        ] {
+            let mut labels = of_servo(&settings(), &spec(7));
+            labels.insert(GROUP.into(), network.to_string());
+            assert_eq!(answers_for(&labels).as_ref(), Some(owner), "{network}");
+        }
+    }
 
     #[test]
     fn servos_are_recognized_by_their_labels() {

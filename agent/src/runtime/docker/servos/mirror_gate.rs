@@ -38,7 +38,7 @@ impl DockerRuntime {
 
     /// For a container that is being created.
     pub(super) fn add_mirror_gate(&self, spec: &ServoSpec, body: &mut ContainerCreateBody) -> io::Result<()> {
-        if self.mirrors.is_wanted(spec.data_owner()) {
+        if self.mirrors.is_wanted(answers_for(spec)) {
             fs::create_dir_all(self.settings.start_gates())?;
             fs::write(self.mirror_gate(spec.id), "")?;
             wait_at(body, &self.mirror_gate(spec.id), INSIDE);
@@ -83,7 +83,7 @@ impl DockerRuntime {
         spec: &ServoSpec,
         start: impl Future<Output = Result<(), RuntimeError>>,
     ) -> Result<(), RuntimeError> {
-        let (app, servo) = (spec.data_owner(), spec.id);
+        let (app, servo) = (answers_for(spec), spec.id);
         let failed = |error: io::Error| RuntimeError::Start { servo, why: error.to_string() };
         let known = self.prepare_mirror(app).await;
         self.set_mirror_gate(servo, known.is_none()).map_err(failed)?;
@@ -123,7 +123,12 @@ impl DockerRuntime {
         if self.mirrors.apps().is_empty() {
             return Ok(None);
         }
-        let origin = self.inspect(servo).await?.and_then(|found| labels::origin(&found.config?.labels?));
-        Ok(origin.map(|origin| origin.data_owner).filter(|owner| self.mirrors.has_or_needs(owner)))
+        let owner = self.inspect(servo).await?.and_then(|found| labels::answers_for(&found.config?.labels?));
+        Ok(owner.filter(|owner| self.mirrors.has_or_needs(owner)))
     }
+}
+
+/// As in [`labels::answers_for`].
+fn answers_for(spec: &ServoSpec) -> &AppName {
+    spec.group.as_ref().map_or(&spec.app, |group| &group.name)
 }

@@ -48,7 +48,7 @@ impl Running {
         let labels = self.container.config.as_ref()?.labels.as_ref()?;
         let network = self.container.network_settings.as_ref()?.networks.as_ref()?.values().next()?;
         let (gateway, prefix) = (network.gateway.as_ref()?.parse().ok()?, network.ip_prefix_len?);
-        labels::is_in_group(labels).then_some(GroupNetwork { gateway, prefix })
+        labels::group(labels).map(|_| GroupNetwork { gateway, prefix })
     }
 }
 
@@ -189,7 +189,7 @@ impl DockerRuntime {
         let options = ListContainersOptionsBuilder::default().filters(&self.servo_filter()).build();
         let listed = self.engine.list_containers(Some(options)).await.map_err(io::Error::other)?;
         let labels = listed.iter().filter_map(|one| one.labels.as_ref());
-        let own = labels.filter(|labels| labels::origin(labels).is_some_and(|origin| origin.data_owner == *app));
+        let own = labels.filter(|labels| labels::answers_for(labels).as_ref() == Some(app));
         let mut running = Vec::new();
         for servo in BTreeSet::from_iter(own.filter_map(labels::servo)) {
             let Some(container) = self.inspect(servo).await.map_err(io::Error::other)? else { continue };
