@@ -7,6 +7,7 @@ use clap::Args;
 use pontoon_api::call;
 use pontoon_api::data::backups::SetBackups;
 use pontoon_api::observability::webhooks::PutWebhook;
+use pontoon_model::Webhook;
 
 use crate::backup_target::TargetArgs;
 use crate::session::Session;
@@ -126,7 +127,8 @@ async fn set_up_backups(session: &Session, settings: &SetBackups) -> anyhow::Res
 
 async fn set_up_alerts(session: &Session, url: &str) -> anyhow::Result<()> {
     let client = &session.client;
-    let events = ["problem", "problem.solved"].map(str::to_owned).into();
+    // A lost host is not sent as a problem.
+    let events = [Webhook::PROBLEM, Webhook::SOLVED, Webhook::HOST_LOST, Webhook::HOST_BACK].map(str::to_owned).into();
     client.send(call::put_webhook(WEBHOOK, &PutWebhook { url: url.to_owned(), events, app: None })).await?;
     if let Err(error) = client.send(call::test_webhook(WEBHOOK)).await {
         client.send(call::remove_webhook(WEBHOOK)).await?;
