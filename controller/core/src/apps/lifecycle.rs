@@ -42,7 +42,12 @@ impl State {
         self.apps.get(name).map(|app| App::clone(app)).ok_or_else(|| self.no_such_app(name))
     }
 
-    pub(super) fn no_such_app(&self, name: &AppName) -> Rejected {
+    pub fn no_such_app(&self, name: &AppName) -> Rejected {
+        if name.as_str().parse().is_ok_and(|project| self.project(&project).is_some()) {
+            return Rejected::not_found(format!(
+                "app {name} does not exist, but a project does; name one of its apps, which `pontoon app list` shows"
+            ));
+        }
         Rejected::not_found(format!(
             "app {name} does not exist; `pontoon app list` shows the apps, `pontoon app create {name}` creates it"
         ))

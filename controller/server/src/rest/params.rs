@@ -12,16 +12,7 @@ const MAX_NAME: usize = 64;
 
 /// Finds an app; the error says how to create it.
 pub(crate) fn find_app<'a>(state: &'a State, name: &AppName) -> ApiResult<&'a Arc<App>> {
-    state.app(name).ok_or_else(|| {
-        if name.as_str().parse().is_ok_and(|project| state.project(&project).is_some()) {
-            return ApiError::not_found(format!(
-                "app {name} does not exist, but a project does; name one of its apps, which `pontoon app list` shows"
-            ));
-        }
-        ApiError::not_found(format!(
-            "app {name} does not exist; `pontoon app list` shows the apps, `pontoon app create {name}` creates it"
-        ))
-    })
+    state.app(name).ok_or_else(|| state.no_such_app(name).into())
 }
 
 /// Parses an id in a path, with or without its letter.
