@@ -69,10 +69,12 @@ pub(super) async fn undo_off(session: &Session, app: &AppName) -> anyhow::Result
 }
 
 pub(super) async fn show(session: &Session) -> anyhow::Result<()> {
-    Ok(output::print(session.format, &session.client.send(call::show_second_copies()).await?, describe)?)
+    let copies = session.client.send(call::show_second_copies()).await?;
+    let now = session.client.send(call::show_status()).await?.second_copies;
+    Ok(output::print(session.format, &copies, |copies| describe(copies, now))?)
 }
 
-fn describe(copies: &SecondCopies) -> String {
+fn describe(copies: &SecondCopies, now: Option<String>) -> String {
     let word = |is_on: bool| if is_on { "on" } else { "off" };
     let failover = match copies.failover {
         Some(Failover::Auto) => "automatic, to a copy that has every answered write",
@@ -81,6 +83,7 @@ fn describe(copies: &SecondCopies) -> String {
     };
     let mut lines = vec![("second copies", word(copies.enabled).to_owned()), ("failover", failover.to_owned())];
     lines.extend(copies.failover.map(|_| ("cost", cost_of_a_write(copies.round_trip_ms))));
+    lines.extend(now.map(|text| ("now", text)));
     lines.extend(copies.projects.iter().map(|(name, is_on)| ("project", format!("{name}: {}", word(*is_on)))));
     lines.extend(copies.apps.iter().map(|(name, is_on)| ("app", format!("{name}: {}", word(*is_on)))));
     lines.extend(copies.missing.iter().map(|missing| ("no copy yet", missing.to_string())));
