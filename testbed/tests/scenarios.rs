@@ -58,7 +58,8 @@ fn unlogged_rows_outlive_the_restarts_of_a_protected_database(World { lab, .. }:
     let sql = |query| lab.ok(&["db", "connect", "sessions", "--", "-qAtc", query]);
     lab.ok(&["db", "create", "postgres", "sessions"])?;
     lab.ok(&["protect", "sessions", "--yes"])?;
-    ensure!(lab.json(&["db", "show", "sessions"])?["replication"]["settled"] == true, "it has no standby");
+    let shown = lab.json(&["db", "show", "sessions"])?;
+    ensure!(shown["service"]["replication"]["settled"] == true, "it has no standby: {shown}");
     sql("CREATE UNLOGGED TABLE visits AS SELECT 7")?;
     until("a replica to replace the standby", PATIENCE * 4, || {
         let data = lab.ok(&["volume", "show", "--app", "sessions"])?;
