@@ -17,6 +17,8 @@ use crate::rest::Api;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 const MEASURE_EVERY: Duration = Duration::from_secs(20);
+/// For so long after a change, each check measures. A machine that has just joined is busy, and seems far away.
+const SETTLING: Duration = Duration::from_mins(1);
 /// After a change was refused.
 const RETRY: Duration = Duration::from_secs(30);
 
@@ -28,7 +30,7 @@ impl LeaderTask for Protector {
     const NAME: &'static str = "giving data its second copy";
 
     async fn lead(&mut self, _: &Term) {
-        let (feed, mut measured_at) = (&self.0.cluster.feed, None::<Instant>);
+        let (feed, mut measured_at, mut changed_at) = (&self.0.cluster.feed, Instant::now(), Instant::now());
         loop {
             next_tick(CHECK_EVERY).await;
             let state = feed.snapshot();
@@ -37,17 +39,18 @@ impl LeaderTask for Protector {
             }
             let known = &state.protection().sites;
             let mut sites = Sites { failover: self.failover(&state), ..known.clone() };
-            let is_due = sites.failover != known.failover || measured_at.is_none_or(|at| at.elapsed() >= MEASURE_EVERY);
+            let is_settling = sites.failover != known.failover || changed_at.elapsed() < SETTLING;
             if sites.failover.is_none() {
                 sites.too_full.clear();
-            } else if is_due {
-                measured_at = Some(Instant::now());
+            } else if is_settling || measured_at.elapsed() >= MEASURE_EVERY {
+                measured_at = Instant::now();
                 sites.round_trips = renewed(known, Graph::gather(&self.0).await.round_trips(&state));
                 let usage = self.0.usage.of_all(self.0.consensus.id(), &self.0.members.peers).await;
                 sites.too_full = super::room::too_full(&state, &usage);
             }
             let is_window_open = maintenance::window(state.maintenance(), feed.now()).is_open;
             if sites != *known {
+                changed_at = Instant::now();
                 self.propose(NoteSites { sites }.into()).await;
             } else if let Some(protect) = turns::next(&state, is_window_open, feed.now()) {
                 tracing::info!(app = %protect.owner, "changing the second copy of an app's data");
