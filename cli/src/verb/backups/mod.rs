@@ -65,7 +65,8 @@ pub enum Verb {
         The latest state is stored every 30 s besides, and `pontoon backup restore URL` restores that."
 )]
 pub struct SetArgs {
-    /// s3://BUCKET/FOLDER, sftp://USER@HOST/FOLDER, or the absolute path of a folder that all controllers share, such as a network drive [default: asks]
+    /// s3://BUCKET/FOLDER, sftp://USER@HOST/FOLDER, or the absolute path of a folder that all controllers share,
+    /// such as a network drive [default: asks]
     pub url: Option<String>,
     #[command(flatten)]
     pub access: TargetArgs,

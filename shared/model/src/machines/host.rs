@@ -115,7 +115,7 @@ impl Host {
         self.state == HostState::Lost || self.facts.drained_since.is_some()
     }
 
-    /// A disk with less free space is nearly full: enough for an image, a bundle and some logs, or 1/20 of a small disk.
+    /// A disk with less is nearly full: enough for an image, a bundle and some logs, or 1/20 of a small disk.
     pub fn min_free_disk(total: MemoryBytes) -> MemoryBytes {
         MemoryBytes(total.0 / 20).min(MemoryBytes::mib(1024))
     }

@@ -47,8 +47,8 @@ pub(super) async fn turn_off(session: &Session, scope: &Scope, yes: &YesArg) -> 
     let what = scope.describe();
     if !yes.yes && session.client.send(call::show_second_copies()).await?.failover.is_some() {
         let effect = format!(
-            "The cluster removes the second copies that it has made for {what}, and PostgreSQL restarts for that. The \
-             loss of a host then costs all writes since the last backup"
+            "The cluster removes the second copies that it has made for {what}. A database that has a standby restarts \
+             for that. The loss of a host then costs all writes since the last backup"
         );
         ensure!(io::stdin().is_terminal(), Usage(format!("{effect}; add --yes to confirm without a terminal")));
         ensure!(confirm::agrees(&format!("{effect}. Go on?"))?, "nothing was changed");

@@ -277,8 +277,8 @@ impl Facts {
     fn fuse_warning(&self) -> Option<String> {
         self.has(Flag::NoFuse).then(|| {
             format!(
-                "warning: {} has no /dev/fuse, so the replicas of its volumes are only updated every minute, and do not \
-                 take over by themselves. Run `modprobe fuse` there, or ask its provider to enable FUSE",
+                "warning: {} has no /dev/fuse, so the replicas of its volumes are only updated every minute, and do \
+                 not take over by themselves. Run `modprobe fuse` there, or ask its provider to enable FUSE",
                 self.label
             )
         })

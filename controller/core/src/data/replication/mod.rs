@@ -311,8 +311,9 @@ pub fn check_room(
     match found >= wanted {
         true => Ok(()),
         false => Err(Rejected::conflict(format!(
-            "{wanted} replicas need as many hosts, but only {found} can run {app}{why}. Each needs {memory} of free memory, \
-             disk space for its data, the architecture of {first} and an up-to-date agent; {fewer}add a host, or see `pontoon host list`"
+            "{wanted} replicas need as many hosts, but only {found} can run {app}{why}. Each needs {memory} of free \
+             memory, disk space for its data, the architecture of {first} and an up-to-date agent; \
+             {fewer}add a host, or see `pontoon host list`"
         ))),
     }
 }

@@ -46,7 +46,10 @@ pub(super) fn gap_of(
             (GapKind::Data, Warning, what, None)
         }
         Effect::FailsOverInSync { to } => {
-            let what = format!("fails over to {to} in about 15 s, and loses no answered write to its volumes");
+            let has_had_unlogged = state.copies_of(app).is_some_and(|copies| copies.rules_out_standby);
+            let but =
+                if has_had_unlogged { ", but PostgreSQL empties unlogged tables, as after any crash" } else { "" };
+            let what = format!("fails over to {to} in about 15 s, and loses no answered write to its volumes{but}");
             (GapKind::Data, Warning, what, None)
         }
         Effect::LosesVolumes { copy, why } => {
