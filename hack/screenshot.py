@@ -84,13 +84,14 @@ def fill(demo: Cluster) -> None:
         demo.run(f"app create {app}")
         demo.run(f"deploy examples/{example} --app {app}")
         demo.run(f"scale {servos} --app {app}")
-    Path(demo.home, "backup").mkdir()
+    Path(demo.home, "backups").mkdir()
     for line in [
         "db create postgres shop-db --attach shop",
         "db create valkey cache --attach api",
-        "domain add www.store.localhost --app shop",
+        "domain create www.store.localhost --app shop",
         "cron set tidy-up '0 3 * * *' 'echo tidied' --app shop",
         f"backup set {demo.home}/backups",
+        "backup kit --saved",
     ]:
         demo.run(line)
 
