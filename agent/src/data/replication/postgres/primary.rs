@@ -207,7 +207,11 @@ impl Step<'_> {
             leading.settings.clone_from(&status.settings);
         }
         if leading.search_due <= Instant::now() {
-            self.outputs.note_unreplicated_data(self.server.execute(HAS_UNREPLICATED_DATA).await? == "t");
+            // A failed step may cause a failover, which this search is not worth.
+            match self.server.execute(HAS_UNREPLICATED_DATA).await {
+                Ok(found) => self.outputs.note_unreplicated_data(found == "t"),
+                Err(error) => tracing::warn!(servo = %self.outputs.servo, %error, "cannot look for unlogged tables"),
+            }
             leading.search_due = Instant::now() + SEARCH_EVERY;
         }
         self.outputs.note(|notes| notes.has_asynchronous_commits = status.is_asynchronous);
