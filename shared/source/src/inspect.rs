@@ -273,7 +273,8 @@ fn inspect_within(mut archive: impl BufRead, max_expanded: MemoryBytes) -> Resul
     let start = archive.fill_buf().map_err(|error| unreadable(None, &error))?;
     if start.len() < 2 || start[..2] != [0x1f, 0x8b] {
         return Err(SourceError::Bad(
-            "the upload is not a gzip-compressed tar archive; pack the source directory with `tar czf`, or use `pontoon deploy`"
+            "the upload is no zip, tar, tar.gz or tar.zst archive, or its beginning is damaged; pack the folder again, \
+             or deploy the folder itself"
                 .into(),
         ));
     }

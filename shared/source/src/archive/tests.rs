@@ -120,7 +120,7 @@ fn malicious_and_damaged_archives_are_refused_with_the_reason() {
         (whole[..whole.len() - 9].to_vec(), "zip file cannot be read"),
         (replace(&whole, b"hello", b"jello"), "zip file cannot be read"),
         (b"PK\x03\x04".to_vec(), "zip file cannot be read"),
-        (b"Rar!".to_vec(), "not a gzip-compressed tar"),
+        (b"Rar!".to_vec(), "no zip, tar, tar.gz or tar.zst"),
     ] {
         let Err(SourceError::Bad(message)) = names(&upload) else { panic!("{part}: not refused") };
         assert!(message.contains(part), "{part}: {message}");

@@ -176,8 +176,8 @@ fn long_names_in_extended_headers_are_limited_too() {
 
 #[test]
 fn uploads_that_are_not_archives_are_refused() {
-    assert!(refused(b"").contains("not a gzip-compressed tar"));
-    assert!(refused(b"PK\x03\x04 a zip file").contains("not a gzip-compressed tar"));
+    assert!(refused(b"").contains("no zip, tar, tar.gz or tar.zst"));
+    assert!(refused(b"PK\x03\x04 a zip file").contains("no zip, tar, tar.gz or tar.zst"));
     assert!(refused(&gz(b"plain text, no tar")).contains("cannot be read as a tar.gz"));
     assert!(refused(&gz(&[])).contains("no files"));
     assert!(refused(&Tar::new().gz()).contains("no files"));

@@ -51,8 +51,8 @@ const PROCFILE: Rules = Rules {
     version: |_| None,
     web: |_, _| {
         Err(SourceError::Bad(
-            "no process to start: looked for [processes] in pontoon.toml and for a Procfile; write one with a line like \
-             `web: ./server`"
+            "no process to start: looked for [processes] in pontoon.toml and for a Procfile; set a start command, or \
+             write a Procfile with a line like `web: ./server`"
                 .into(),
         ))
     },

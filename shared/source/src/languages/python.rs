@@ -117,8 +117,9 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
             let nested = files.paths().find_map(|path| path.strip_suffix("/manage.py"));
             if let Some(folder) = nested {
                 return SourceError::Bad(format!(
-                    "this is a Django app, but its manage.py is in {folder}. Write a Procfile with a line like `web: gunicorn --bind \
-                     0.0.0.0:$PORT --chdir {folder} PROJECT.wsgi`, and add gunicorn to its packages"
+                    "this is a Django app, but its manage.py is in {folder}. Set a start command, or write a Procfile \
+                     with a line like `web: gunicorn --bind 0.0.0.0:$PORT --chdir {folder} PROJECT.wsgi`, and add \
+                     gunicorn to its packages"
                 ));
             }
             if let Some(error) = only_programs(files) {
@@ -128,7 +129,8 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
                 "this is a Python app, but it has no start command: looked for a Procfile, for [processes] in \
                  pontoon.toml, for a WSGI or ASGI object `app` or `application` in app.py, main.py, wsgi.py, \
                  asgi.py, server.py, app/main.py or FOLDER/wsgi.py beside manage.py, and for a program main.py or \
-                 app.py. Write a Procfile with a line like `web: gunicorn --bind 0.0.0.0:$PORT MODULE:app`, or for FastAPI `web: uvicorn \
+                 app.py. Set a start command, or write a Procfile with a line like \
+                 `web: gunicorn --bind 0.0.0.0:$PORT MODULE:app`, or for FastAPI `web: uvicorn \
                  --host 0.0.0.0 --port $PORT MODULE:app`"
                     .into(),
             )

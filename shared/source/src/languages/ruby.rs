@@ -84,7 +84,8 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
             SourceError::Bad(
                 "this is a Ruby app, but it has no start command: looked for a Procfile, for [processes] in \
              pontoon.toml, for config.ru (Rails, Sinatra …), for _config.yml (Jekyll), and for a program app.rb, \
-             main.rb or server.rb. Write a Procfile with a line like `web: bundle exec puma --port $PORT`"
+             main.rb or server.rb. Set a start command, or write a Procfile with a line like \
+             `web: bundle exec puma --port $PORT`"
                     .into(),
             )
         })?;
