@@ -40,6 +40,7 @@ mod session;
 mod shell;
 mod silent;
 mod small_file;
+mod staged_env;
 #[cfg(feature = "server")]
 pub mod system_files;
 mod tarball;

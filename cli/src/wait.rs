@@ -424,6 +424,8 @@ mod tests {
             started_at: 0,
             ended_at: None,
             superseded: false,
+            cancelled: false,
+            is_rollback: false,
             for_base_image: false,
             rebuild: None,
             user: None,

@@ -22,6 +22,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("pontoon-source", &["pontoon-api", "pontoon-kit", "pontoon-model"]),
     ("pontoon-proto", &["pontoon-model"]),
     ("pontoon-core", &["pontoon-model"]),
+    ("pontoon-simulator", &["pontoon-core", "pontoon-model"]),
     ("pontoon-http", &[]),
     ("pontoon-dashboard", &["pontoon-api", "pontoon-kit", "pontoon-model", "pontoon-source", "pontoon-terminal"]),
     ("pontoon-enrol", &["pontoon-kit", "pontoon-model", "pontoon-proto"]),

@@ -1,6 +1,7 @@
 //! Whole clusters of separate processes, and what crates may use.
 
 mod acme;
+mod advice;
 mod arrows;
 mod autoscale;
 mod backups;

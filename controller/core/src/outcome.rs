@@ -1,7 +1,7 @@
 //! The outcome of a command: what it has created, or why it was rejected.
 
 use pontoon_model::wire::WireError;
-use pontoon_model::{BuildId, DeploymentId, OperationId, ReleaseNumber, ServoId, wire};
+use pontoon_model::{Action, Advice, BuildId, DeploymentId, OperationId, ReleaseNumber, ServoId, wire};
 use serde::{Deserialize, Serialize};
 
 /// The result of one command.
@@ -32,34 +32,49 @@ pub enum Reply {
 }
 
 /// Why a command changed nothing. The user reads the message.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Rejected {
     pub kind: RejectedKind,
     pub message: String,
+    /// The changes that the message names.
+    #[since(8)]
+    pub actions: Vec<Action>,
 }
 
 impl Rejected {
-    pub fn not_found(message: impl Into<String>) -> Self {
-        Self { kind: RejectedKind::NotFound, message: message.into() }
+    pub fn new(kind: RejectedKind, message: impl Into<Advice>) -> Self {
+        let Advice { text, actions } = message.into();
+        Self { kind, message: text, actions }
     }
 
-    pub fn conflict(message: impl Into<String>) -> Self {
-        Self { kind: RejectedKind::Conflict, message: message.into() }
+    pub fn not_found(message: impl Into<Advice>) -> Self {
+        Self::new(RejectedKind::NotFound, message)
+    }
+
+    pub fn conflict(message: impl Into<Advice>) -> Self {
+        Self::new(RejectedKind::Conflict, message)
     }
 
     /// For a retry that comes too late to tell whether an earlier attempt was applied.
     pub fn expired() -> Self {
         let message = "it is too late to tell whether this change was applied; check before you repeat it";
-        Self { kind: RejectedKind::Expired, message: message.to_owned() }
+        Self::new(RejectedKind::Expired, message)
     }
 
     pub(crate) fn needs_level(needed: u32) -> Self {
-        Self { kind: RejectedKind::NeedsLevel, message: crate::level::refusal("this", needed) }
+        Self::new(RejectedKind::NeedsLevel, crate::level::refusal("this", needed))
     }
 
-    pub fn invalid(message: impl Into<String>) -> Self {
-        Self { kind: RejectedKind::Invalid, message: message.into() }
+    pub fn invalid(message: impl Into<Advice>) -> Self {
+        Self::new(RejectedKind::Invalid, message)
+    }
+}
+
+impl From<Rejected> for Advice {
+    fn from(Rejected { message, actions, .. }: Rejected) -> Self {
+        Self { text: message, actions }
     }
 }
 

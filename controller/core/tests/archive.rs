@@ -371,7 +371,7 @@ fn advice_names_the_archive_and_not_only_its_base_backup() {
     finish_base(&mut world);
     append(&mut world, 2);
     let latest = "`pontoon db restore db --latest`";
-    assert!(recovery::advice(&world.state, &name("db")).contains(latest));
+    assert!(recovery::advice(&world.state, &name("db")).text.contains(latest));
     crate::replica::lose(&mut world, "a");
     refused(start(&mut world, "db", VolumeAction::Snapshot), RejectedKind::Conflict, latest);
     let failover = VolumeAction::UseReplica { how: Takeover::Forced, synced_at: None };

@@ -340,6 +340,7 @@ pub(crate) fn commands() -> Vec<Command> {
             event: Webhook::CERTIFICATE_ENDS.into(),
             text: "it ends".into(),
             details: [("host".into(), "a.example.org".into())].into(),
+            app: Some(name("web")),
         }
         .into(),
         RunInRelease { app: app.clone(), release: ReleaseNumber(2), command: "ls".into() }.into(),
@@ -2019,14 +2020,16 @@ fn golden_bytes_of_an_entry_and_of_outcomes() {
         Err(Rejected::not_found("no")),
         Err(Rejected::conflict("no")),
         Err(Rejected::invalid("no")),
-        Err(Rejected { kind: RejectedKind::Expired, message: "no".into() }),
-        Err(Rejected { kind: RejectedKind::Busy, message: "no".into() }),
-        Err(Rejected { kind: RejectedKind::NeedsLevel, message: "no".into() }),
+        Err(Rejected::new(RejectedKind::Expired, "no")),
+        Err(Rejected::new(RejectedKind::Busy, "no")),
+        Err(Rejected::new(RejectedKind::NeedsLevel, "no")),
         Ok(Reply::Operation(OperationId(4))),
+        Err(Rejected::conflict(advice!("run {}", Action::UnlockApp { app: name("web") }))),
     ] {
         let bytes = encode_outcome(&outcome).unwrap();
         assert_eq!(decode_outcome(&bytes).unwrap(), outcome);
-        writeln!(text, "{outcome:?} {}", hex(&bytes)).unwrap();
+        // The released lines are from before refusals had actions.
+        writeln!(text, "{} {}", format!("{outcome:?}").replace(", actions: []", ""), hex(&bytes)).unwrap();
     }
     expect_file!["golden/entry.txt"].assert_eq(&text);
 }

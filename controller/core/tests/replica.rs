@@ -297,7 +297,7 @@ fn a_failover_without_its_replica_does_not_block_a_restore() {
 
 #[test]
 fn advice_passes_over_a_replica_that_is_older_or_has_failed() {
-    let advice = |world: &World| pontoon_core::data::recovery::advice(&world.state, &app());
+    let advice = |world: &World| pontoon_core::data::recovery::advice(&world.state, &app()).text;
     let mut world = replicated(Failover::Manual);
     pass(&mut world, MINUTE);
     snapshot(&mut world);

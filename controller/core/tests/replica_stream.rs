@@ -169,7 +169,7 @@ fn a_host_is_told_when_its_app_needs_no_mirror_any_more() {
 
 #[test]
 fn advice_prefers_a_replica_that_was_in_sync_after_the_last_snapshot() {
-    let advice = |world: &World| pontoon_core::data::recovery::advice(&world.state, &app());
+    let advice = |world: &World| pontoon_core::data::recovery::advice(&world.state, &app()).text;
     for (is_later, copy) in [(true, "volume failover"), (false, "volume restore")] {
         let mut world = in_sync(Failover::Manual);
         pass(&mut world, Duration::from_secs(10));
@@ -195,7 +195,7 @@ fn a_replica_is_ready_only_while_it_is_in_sync() {
 fn advice_names_a_replica_whose_host_is_down_too() {
     let mut world = in_sync(Failover::Manual);
     ["c", "a"].into_iter().for_each(|host| lose(&mut world, host));
-    let advice = pontoon_core::data::recovery::advice(&world.state, &app());
+    let advice = pontoon_core::data::recovery::advice(&world.state, &app()).text;
     assert!(advice.starts_with("bring back c") && advice.ends_with("there is no other copy"), "{advice}");
     refused(start(&mut world, use_replica(Takeover::Forced)), RejectedKind::Conflict, "on c, which is down");
 }

@@ -388,7 +388,7 @@ fn step(world: &mut World, line: &str) -> Result<String, String> {
         ["announce", key, text] => {
             let (key, text) = ((*key).to_owned(), (*text).to_owned());
             let event = Webhook::CERTIFICATE_ENDS.to_owned();
-            say = done(world.apply(Announce { key, event, text, details: BTreeMap::new() }))?;
+            say = done(world.apply(Announce { key, event, text, details: BTreeMap::new(), app: None }))?;
         }
         ["notices"] => {
             for notice in world.state.webhooks().map_or(&[][..], |row| &row.notices) {

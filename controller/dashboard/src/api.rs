@@ -71,10 +71,10 @@ impl Api {
     }
 
     pub(crate) async fn outages(&self) -> Answer<Option<Arc<Checked>>> {
-        // The answer may be that of another visitor.
+        // The answer may be that of another visitor with the same rights.
         visit::require(Endpoint::ShowOutages)?;
-        let api = self.clone();
-        Ok(self.origin.outages.get(async move { api.send(call::show_outages()).await }).await)
+        let (api, is_admin) = (self.clone(), visit::may(Endpoint::SetSecondCopies));
+        Ok(self.origin.outages[usize::from(is_admin)].get(async move { api.send(call::show_outages()).await }).await)
     }
 
     pub(crate) async fn download(&self, call: Call<Binary>) -> Answer<Body> {
@@ -144,8 +144,10 @@ impl Api {
             return Ok(answer.into_body());
         }
         let body = collect(answer.into_body()).await?;
-        let said = serde_json::from_slice::<pontoon_api::ErrorBody>(&body).ok().map(|body| body.error.message);
-        Err(Failure::new(status, said.unwrap_or_else(|| format!("the controller answered {status}"))))
+        Err(match serde_json::from_slice::<pontoon_api::ErrorBody>(&body) {
+            Ok(body) => Failure { actions: body.error.actions, ..Failure::new(status, body.error.message) },
+            Err(_) => Failure::new(status, format!("the controller answered {status}")),
+        })
     }
 }
 

@@ -6,6 +6,7 @@ use axum::Extension;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use maud::Markup;
+use pontoon_api::Offer;
 
 use crate::{session, ui};
 
@@ -20,11 +21,13 @@ pub(crate) struct Failure {
     pub(crate) field: Option<String>,
     /// If nothing is wrong with a form, but its sender has yet to agree to this.
     pub(crate) review: Option<Markup>,
+    /// What would lift a refusal of the API.
+    pub(crate) actions: Vec<Offer>,
 }
 
 impl Failure {
     pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), field: None, review: None }
+        Self { status, message: message.into(), field: None, review: None, actions: Vec::new() }
     }
 
     pub(crate) fn internal(error: impl Display) -> Self {

@@ -45,7 +45,7 @@ pub type Rest = Arc<dyn Fn(Request<Body>, IpAddr) -> BoxFuture<'static, Response
 #[derive(Clone)]
 struct Origin {
     rest: Rest,
-    outages: outages::Latest,
+    outages: [outages::Latest; 2],
     from: IpAddr,
     /// See [`AtOwnAddress`].
     is_public: bool,
@@ -71,7 +71,7 @@ pub async fn with_small_body(request: Request<Body>) -> Result<Request<Body>, &'
 #[derive(Clone)]
 pub struct Dashboard {
     routes: Router,
-    outages: outages::Latest,
+    outages: [outages::Latest; 2],
 }
 
 /// Whether a path belongs to the dashboard. All others are for programs, which expect JSON.
@@ -116,7 +116,7 @@ impl Default for Dashboard {
             .layer(from_fn(guard::check));
         Self {
             routes: Router::new().route("/assets/{name}", get(assets::serve).into()).merge(pages),
-            outages: outages::Latest::default(),
+            outages: Default::default(),
         }
     }
 }

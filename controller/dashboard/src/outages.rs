@@ -1,5 +1,5 @@
 //! The latest answer of `GET /v1/outages`. That runs the planner for each site and host, and resolves every domain, which can take
-//! seconds. So pages share one answer, which is the same for all who may read it, and do not wait long for the next.
+//! seconds. So pages share one answer for admins and one for readers, and do not wait long for the next.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -29,7 +29,7 @@ const UNUSED: [(&[Endpoint], &str); 20] = [
     (&[TailRequests], "a stream for grep; pages have the rates, errors and response times"),
     (&[NextToBalance], "one step of a loop that restarts apps for minutes, which a closed tab would cut short"),
     (
-        &[RemoveController, PromoteController, DemoteController, TransferLeader],
+        &[PromoteController, DemoteController, TransferLeader],
         "rare, and they can end the controller that serves the page; the CLI goes on at another",
     ),
     (&[CheckUpgrade, ShowCa, RotateCa, RetireCa], "steps of procedures that need a shell on the machines"),
@@ -39,6 +39,8 @@ const UNUSED: [(&[Endpoint], &str); 20] = [
 #[test]
 fn each_endpoint_is_used_by_a_page_or_has_a_reason() {
     let files = ignore::Walk::new(concat!(env!("CARGO_MANIFEST_DIR"), "/src")).map(|entry| entry.unwrap().into_path());
+    // The review of an action sends these.
+    let files = files.chain([concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/api/src/actions/requests.rs").into()]);
     let code: String = files.filter(|path| path.is_file()).map(|path| std::fs::read_to_string(path).unwrap()).collect();
     let called =
         BTreeSet::from_iter(code.split("call::").filter_map(|rest| Some(rest.split_once('(')?.0.replace('_', ""))));

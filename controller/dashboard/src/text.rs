@@ -4,8 +4,11 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use maud::{Markup, html};
+use pontoon_api::Offer;
 use pontoon_kit::clock::{rfc3339, unix_millis};
 use pontoon_model::{CpuMillis, MemoryBytes};
+
+use crate::ui::controls;
 
 /// A time in Unix milliseconds, as the time since then; the exact one is its title.
 pub(crate) fn time(at: u64) -> Markup {
@@ -30,14 +33,37 @@ pub(crate) fn in_query(text: &str) -> String {
     form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
-/// A message of the API, with the commands between its backticks set as code.
+/// A message of the API. A command between its backticks becomes a link to the control that does the same, or else
+/// code. One that begins with `$ ` is meant for a terminal.
 pub(crate) fn message(text: &str) -> Markup {
-    let is_paired = text.matches('`').count().is_multiple_of(2);
-    html! {
-        @if is_paired {
-            @for (at, part) in text.split('`').enumerate() { @if at % 2 == 1 { code { (part) } } @else { (part) } }
-        } @else { (text) }
+    advice(text, &[])
+}
+
+/// The same for a text whose `offers` have buttons beside it. Their commands become the titles of those.
+pub(crate) fn advice(text: &str, offers: &[Offer]) -> Markup {
+    if !text.matches('`').count().is_multiple_of(2) {
+        return html! { (text) };
     }
+    let control = |command: &str| match offers.iter().find(|offer| offer.command == command) {
+        Some(offer) => Some(html! { "“" (offer.title) "”" }),
+        None => controls::instead_of(command),
+    };
+    let parts = Vec::from_iter(text.split('`'));
+    html! {
+        @for pair in parts.chunks(2) {
+            @match pair.get(1).map(|code| (code, control(code))) {
+                Some((_, Some(control))) => { (before_control(pair[0])) (control) }
+                Some((code, None)) => { (pair[0]) code { (code.strip_prefix("$ ").unwrap_or(code)) } }
+                None => (pair[0]),
+            }
+        }
+    }
+}
+
+/// One runs a command, but uses a control.
+fn before_control(text: &str) -> String {
+    let swap = |run: &str, word: &str| Some(format!("{}{word}", text.strip_suffix(run)?));
+    swap("run ", "use ").or_else(|| swap("Run ", "Use ")).unwrap_or_else(|| text.to_owned())
 }
 
 pub(crate) fn millis(ms: Option<f64>) -> String {
@@ -107,6 +133,15 @@ mod tests {
     fn commands_in_a_message_become_code_and_everything_stays_text() {
         assert_eq!(message("<b> see `ps <i>`").0, "&lt;b&gt; see <code>ps &lt;i&gt;</code>");
         assert_eq!(message("a ` alone").0, "a ` alone");
+        assert_eq!(message("run `$ pontoon logs`").0, "run <code>pontoon logs</code>");
+    }
+
+    #[test]
+    fn an_offered_command_becomes_the_title_of_its_button() {
+        let restart = pontoon_model::Action::Restart { app: "shop".parse().unwrap() };
+        let text = format!("run {restart}, or see `pontoon ps --app shop`");
+        let shown = r#"use “Restart shop”, or see <a href="/apps/shop">“Servos” under Overview of shop</a>"#;
+        assert_eq!(advice(&text, &[restart.into()]).0, shown);
     }
 
     #[test]

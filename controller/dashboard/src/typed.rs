@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use pontoon_kit::clock;
-use pontoon_model::{Digest, Timestamp};
+use pontoon_model::{Digest, MemoryBytes, Timestamp};
 use serde::de::DeserializeOwned;
 
 use crate::failure::{Answer, Failure};
@@ -67,6 +67,10 @@ impl Typed {
 
     pub(crate) fn get<T: FromStr<Err: Display>>(&self, name: &str) -> Answer<T> {
         required(name, self.optional(name)?)
+    }
+
+    pub(crate) fn size(&self, name: &str) -> Answer<Option<MemoryBytes>> {
+        self.read(name, MemoryBytes::typed)
     }
 
     /// As the CLI reads it.

@@ -178,7 +178,7 @@ async fn append(field: &mut Field<'_>, file: &mut tokio::fs::File) -> Answer<u64
 fn limit(field: &str) -> (u64, String) {
     if field == "files" {
         let why =
-            format!("A folder may have {MAX_FILES} files and 2 GiB, with the ignored ones. Use `pontoon deploy`.");
+            format!("A folder may have {MAX_FILES} files and 2 GiB, with the ignored ones. Use `$ pontoon deploy`.");
         return (MAX_FOLDER, why);
     }
     (MAX_PACKED.0, format!("An archive may have {MAX_PACKED}. Leave out installed packages and build output."))

@@ -39,6 +39,8 @@ pub(crate) struct Visit {
     pub(crate) is_current: bool,
     /// What the form that has led here did.
     pub(crate) done: Option<String>,
+    /// The one in the path.
+    pub(crate) app: Option<AppName>,
     pub(crate) subject: Subject,
     /// That of the app in the path, unless it is `default`.
     pub(crate) project: Option<pontoon_model::ProjectName>,
@@ -100,6 +102,11 @@ pub(crate) fn path() -> String {
     current().map(|visit| visit.uri.path().to_owned()).unwrap_or_default()
 }
 
+/// The page to return to after an action. On the review of an action, it is the one before that.
+pub(crate) fn origin() -> String {
+    query().text("back").unwrap_or_else(path)
+}
+
 /// Lets only those on to a page who have finished signing in. The API checks that too; this tells them where to go.
 pub(crate) async fn begin(
     api: Api,
@@ -128,7 +135,8 @@ pub(crate) async fn begin(
     let done = done.and_then(|text| Some(form_urlencoded::parse(text.as_bytes()).next()?.0.into_owned()));
     let forget = done.is_some().then(|| Cookie::Done.set(&origin, headers, ""));
     let (uri, query) = (request.uri().clone(), Typed::parse(request.uri().query().unwrap_or_default().as_bytes())?);
-    let visit = Visit { uri, query, account, operations, is_current, done, subject, project, returned };
+    let visit =
+        Visit { uri, query, account, operations, is_current, done, app: named.app.clone(), subject, project, returned };
     let page = async { crate::pages::app::deleted::explain(&api, named.app.as_ref(), next.run(request).await).await };
     Ok((forget, VISIT.scope(visit.into(), page).await).into_response())
 }

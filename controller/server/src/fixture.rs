@@ -32,6 +32,7 @@ use crate::history::History;
 use crate::leader::{LeaderTask, Runner, WaitReasons};
 use crate::network::Network;
 use crate::rest::extract::{Key, state_at};
+use crate::rest::state_copy::StateCopy;
 use crate::rest::token_uses::TokenUses;
 use crate::rest::{Api, ApiParts, Cluster, Failures, Limits, Rest, TokenHash};
 use crate::router::{self, Shared};
@@ -79,6 +80,15 @@ impl Fixture {
     }
 
     pub(crate) async fn start_with(state: Option<State>) -> Self {
+        Self::launch(state, None).await
+    }
+
+    /// Its handlers read and change only `copy`.
+    pub(crate) async fn around(copy: &StateCopy) -> Self {
+        Self::launch(None, Some(copy)).await
+    }
+
+    async fn launch(state: Option<State>, copy: Option<&StateCopy>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let identity = Authority::create().unwrap().issue(Role::Controller, "a").unwrap();
         let (id, name): (_, ControllerName) = (ControllerId(1), "a".parse().unwrap());
@@ -119,6 +129,7 @@ impl Fixture {
             peers: peers.clone(),
         };
         pontoon_kit::spawn(keeper.run(shutdown.clone()));
+        let cluster = Cluster::new(&consensus, sealing, ConnectedMachines::default());
         let api = Api::new(ApiParts {
             network: Network::new(name.clone(), &credentials, shutdown.clone()).0,
             name,
@@ -126,7 +137,7 @@ impl Fixture {
             uses: TokenUses::default(),
             failures: Failures::default().into(),
             audit: AuditLog::open(folder.path(), "a".parse().unwrap()).unwrap(),
-            cluster: Cluster::new(&consensus, sealing, ConnectedMachines::default()),
+            cluster: copy.map(|copy| cluster.around(copy)).unwrap_or(cluster),
             leadership: consensus.leadership(),
             members: Members {
                 own: config_name,

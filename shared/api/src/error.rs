@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::offer::Offer;
+
 /// The body of every response with a 4xx or 5xx status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorBody {
@@ -18,6 +20,9 @@ pub struct ErrorDetail {
     /// request again, with a new `Idempotency-Key`. It has the paths that this request has found outside volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopting: Option<Vec<String>>,
+    /// The changes in `message` that the caller may make.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<Offer>,
 }
 
 /// The kind of an error. Each has one HTTP status.

@@ -7,6 +7,7 @@
 
 pub mod access;
 pub mod accounts;
+pub mod actions;
 pub mod apps;
 pub mod builds;
 mod changed;
@@ -21,6 +22,7 @@ pub mod machines;
 pub mod manifest;
 pub mod media;
 pub mod observability;
+pub mod offer;
 pub mod operations;
 pub mod problems;
 pub mod projects;
@@ -53,3 +55,4 @@ pub use machines::controllers::{
 pub use machines::hosts::{DrainCheck, Host, NextToBalance};
 pub use observability::logs::LogLine;
 pub use observability::status::Status;
+pub use offer::Offer;

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::observability::outages::Outage;
+use crate::offer::Offer;
 use crate::states::{OperationKind, OperationState};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -40,6 +41,9 @@ pub struct Operation {
     /// For all data that it has replaced, a sentence with the command that brings it back.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undo: Vec<String>,
+    /// The changes in `undo` that the caller may make now.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<Offer>,
     /// What the rehearsal of an upgrade has found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rehearsal: Option<pontoon_model::operations::Rehearsal>,

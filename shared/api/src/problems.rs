@@ -2,9 +2,11 @@
 
 use std::fmt;
 
-use pontoon_model::AppName;
+use pontoon_model::{Advice, AppName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::offer::Offer;
 
 /// Something that needs attention. `kind` and `subject` identify it; the wording may change at any time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -19,6 +21,9 @@ pub struct Problem {
     pub message: String,
     /// What to do about it.
     pub next_step: Option<String>,
+    /// The changes in `next_step` that the caller may make, the best first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<Offer>,
     /// When the answering controller first saw it, in Unix milliseconds.
     pub since: u64,
 }
@@ -152,13 +157,48 @@ pub enum ProblemKind {
     Unknown,
 }
 
+impl ProblemKind {
+    /// Only these may offer an action. For each, a test causes it and takes that action.
+    pub const WITH_ACTION: &[Self] = &[
+        Self::ControllerDown,
+        Self::NoHosts,
+        Self::HostLost,
+        Self::BalancerDisconnected,
+        Self::ProjectNetworkOpen,
+        Self::ProjectDiskFull,
+        Self::NotProtected,
+        Self::BaseImageStale,
+        Self::RenewalBlocked,
+        Self::ProcessOutOfMemory,
+        Self::JobFailed,
+        Self::JobMissed,
+        Self::GitSyncFailing,
+        Self::GitDeployFailed,
+        Self::VolumeHostLost,
+        Self::VolumeBlocksDrain,
+        Self::AdoptionFailed,
+        Self::FilesUndecided,
+        Self::SnapshotFailed,
+        Self::SnapshotMissing,
+        Self::WritesLost,
+        Self::VolumeWentBack,
+        Self::OlderVolumeReplaced,
+        Self::ServiceNotReady,
+        Self::StateNotInTarget,
+        Self::DataNotInTarget,
+        Self::BackupTargetUnusable,
+        Self::BackupMissing,
+        Self::CertificateMissing,
+    ];
+}
+
 impl Problem {
     /// The subject of problems of the cluster as a whole.
     pub const CLUSTER: &str = "cluster";
 
     pub fn new(severity: Severity, kind: ProblemKind, subject: impl ToString, message: impl Into<String>) -> Self {
         let (subject, message) = (subject.to_string(), message.into());
-        Self { kind, subject, app: None, severity, message, next_step: None, since: 0 }
+        Self { kind, subject, app: None, severity, message, next_step: None, actions: Vec::new(), since: 0 }
     }
 
     /// A problem whose subject is an app. The app's name is put before `message`.
@@ -167,8 +207,20 @@ impl Problem {
     }
 
     #[must_use]
-    pub fn next_step(self, step: impl Into<String>) -> Self {
-        Self { next_step: Some(step.into()), ..self }
+    pub fn next_step(mut self, step: impl Into<Advice>) -> Self {
+        self.advise(step);
+        self
+    }
+
+    /// Replaces the next step, with its actions.
+    pub fn advise(&mut self, step: impl Into<Advice>) {
+        let Advice { text, actions } = step.into();
+        debug_assert!(
+            actions.is_empty() || ProblemKind::WITH_ACTION.contains(&self.kind),
+            "add {} to ProblemKind::WITH_ACTION, and a test that follows its advice",
+            self.kind
+        );
+        (self.next_step, self.actions) = (Some(text), actions.into_iter().map(Offer::from).collect());
     }
 
     /// What stays the same while the problem lasts.

@@ -8,6 +8,7 @@ extern crate self as pontoon_model;
 
 mod access;
 pub mod accounts;
+mod advice;
 mod apps;
 mod backoff;
 mod base;
@@ -26,6 +27,7 @@ pub mod wire;
 pub use access::sealed::{BrokenSeal, Sealed, SealingKey, SealingKeyId, SecretPlace};
 pub use access::token::{ApiToken, Scope, TokenAccess};
 pub use access::trust::{AuthorityRow, Founding, JoinToken, Machine, MachineRole, RevokedKey, Secret};
+pub use advice::{Action, Advice, RestoreTo, Safeguard};
 pub use apps::app::{App, Authors, Count, Live, Permits, Scale, Size};
 pub use apps::container::{Completion, ContainerSettings, ImageMount, VolumeUse};
 pub use apps::deployment::{BaseImages, Deployment, Phase};

@@ -39,7 +39,7 @@ const CLI: &[&[&str]] = &[
     &["aws", "backup_target", "passphrase", "labels", "scale", "manifest", "tarball", "pack", "compose", "role"],
     // Talking to a cluster.
     &["context", "client", "session", "follow", "publisher", "release_ref", "findings", "wait", "operation"],
-    &["second_copies"],
+    &["second_copies", "staged_env"],
     // The features.
     &["verb::access", "verb::observability", "verb::backups", "verb::machines", "verb::apps"],
     &["verb::scaling", "verb::builds::releases", "verb::builds::canary", "verb::builds::deploy_args"],
@@ -71,12 +71,12 @@ const CORE: &[&[&str]] = &[
 /// The modules of `shared/api`, lowest first.
 const API: &[&[&str]] = &[
     // What features build on.
-    &["escaped", "schema", "media", "states", "error", "problems", "changed"],
+    &["escaped", "schema", "media", "states", "offer", "error", "problems", "changed"],
     // The features.
     &["access", "accounts", "machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync"],
     &["observability", "operations"],
     // What joins them.
-    &["dry_run", "manifest", "list", "query", "endpoint"],
+    &["dry_run", "manifest", "list", "query", "endpoint", "actions"],
 ];
 
 /// The modules of `agent`, lowest first.

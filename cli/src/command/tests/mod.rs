@@ -1,3 +1,4 @@
+mod actions;
 mod docs;
 mod help;
 mod reference;

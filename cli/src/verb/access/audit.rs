@@ -119,7 +119,8 @@ fn list(records: &[AuditRecord]) -> String {
         let details = [
             record.left_out.map(|records| format!("{records} records")),
             record.machine.clone(),
-            record.command.clone(),
+            // JSON has all of it.
+            record.command.as_ref().map(|command| format!("{:.60}", command.lines().next().unwrap_or_default())),
             record.seconds.map(|seconds| format!("after {seconds} s")),
         ];
         let details = details.into_iter().flatten().collect::<Vec<_>>().join(", ");

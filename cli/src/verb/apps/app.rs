@@ -67,7 +67,7 @@ pub struct LimitArgs {
     #[arg(long, value_name = "N", conflicts_with = "none")]
     pub servos: Option<u32>,
     /// Maximum total memory of all servos, e.g. 4G
-    #[arg(long, conflicts_with = "none")]
+    #[arg(long, conflicts_with = "none", value_parser = MemoryBytes::typed)]
     pub memory: Option<MemoryBytes>,
     /// Remove the quota
     #[arg(long)]

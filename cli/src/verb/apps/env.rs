@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
+use pontoon_api::apps::staged::StagedEnv;
 use pontoon_api::{App, ChangeEnv, call};
 use pontoon_kit::dotenv;
 use pontoon_model::CollectMap;
@@ -15,7 +16,7 @@ use crate::error::Usage;
 use crate::output::{self, table};
 use crate::session::{Session, app_of};
 use crate::small_file::{self, MOST_ENV};
-use crate::wait;
+use crate::{staged_env, wait};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -30,6 +31,10 @@ pub enum Verb {
     List(ListArgs),
     /// Print one variable's value
     Get(GetArgs),
+    /// Deploy the staged changes of variables now
+    Apply(ApplyArgs),
+    /// Forget the staged changes of variables; the app is not restarted
+    Discard(AppArg),
 }
 
 /// How a change of the variables takes effect.
@@ -97,6 +102,15 @@ pub struct ListArgs {
     pub app: AppArg,
 }
 
+/// Arguments of `env apply`.
+#[derive(Debug, Args)]
+pub struct ApplyArgs {
+    #[command(flatten)]
+    pub app: AppArg,
+    #[command(flatten)]
+    pub wait: WaitArg,
+}
+
 /// Arguments of `env get`.
 #[derive(Debug, Args)]
 pub struct GetArgs {
@@ -122,8 +136,21 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Import(args) => change_env(session, &args.change, imported(&args)?, Vec::new()).await,
         Verb::Unset(args) => change_env(session, &args.change, BTreeMap::new(), args.names).await,
         Verb::List(args) => {
-            let env = session.client.send(call::show_env(&app_of(&args.app)?)).await?;
-            list(&env, args.show, session.format)
+            let app = app_of(&args.app)?;
+            list(&session.client.send(call::show_env(&app)).await?, args.show, session.format)?;
+            let staged = staged_env::of(&session.client, &app).await;
+            if !staged.0.is_empty() {
+                output::note(&format!(
+                    "staged, and not in the servos yet: {}. `pontoon env apply --app {app}` deploys that, and \
+                     `pontoon env discard --app {app}` forgets it",
+                    staged.summary()
+                ));
+            }
+            Ok(())
+        }
+        Verb::Apply(args) => end_staging(session, &args, StagedEnv::applying, "applied").await,
+        Verb::Discard(app) => {
+            end_staging(session, &ApplyArgs { app, wait: WaitArg::default() }, StagedEnv::discarding, "discarded").await
         }
         Verb::Get(args) => {
             let app = app_of(&args.app)?;
@@ -134,6 +161,19 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             }
         }
     }
+}
+
+async fn end_staging(
+    session: &Session,
+    args: &ApplyArgs,
+    change: fn(&StagedEnv) -> ChangeEnv,
+    verb: &str,
+) -> anyhow::Result<()> {
+    let app = app_of(&args.app)?;
+    let staged = session.client.send(call::show_staged_env(&app)).await?;
+    ensure!(!staged.0.is_empty(), "{app} has no staged variables, so nothing was changed");
+    let changed = session.client.send(call::change_env(&app, &change(&staged))).await?;
+    wait::change(session, &app, changed, &args.wait, &format!("{verb} {}", staged.summary())).await
 }
 
 fn imported(args: &ImportArgs) -> anyhow::Result<BTreeMap<String, String>> {
@@ -184,6 +224,10 @@ pub(crate) async fn change_env(
     let app = app_of(&args.app)?;
     let change = ChangeEnv { set, unset, stage: args.stage };
     let before = session.client.send(call::show_env(&app)).await?;
+    if !change.stage && changes(&before, &change) {
+        staged_env::note(&session.client, &app, |name| change.set.contains_key(name) || change.unset.contains(name))
+            .await;
+    }
     let changed = session.client.send(call::change_env(&app, &change)).await?;
     let done = match changed.release {
         Some(release) => format!("changed, in the new release {release}"),

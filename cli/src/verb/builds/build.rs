@@ -101,6 +101,7 @@ mod tests {
             deployment: None,
             created_at: clock::unix_millis() - 600_000,
             can_retry: false,
+            cancelled: false,
             architecture: None,
         };
         let other =

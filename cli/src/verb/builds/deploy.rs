@@ -78,6 +78,9 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     if before.is_none() && !chosen.may_create {
         bail!("there is no app {app}: check the name, or create it with `pontoon app create {app}`");
     }
+    if before.as_ref().is_some_and(|app| app.live.is_some()) {
+        crate::staged_env::note(client, &app, |_| false).await;
+    }
     let origin = Origin::of(&mut args).await?;
     let plan = match origin.file() {
         Some(archive) if shows_plan => launch::agree(client, &args, (&app, before.as_ref()), archive).await?,

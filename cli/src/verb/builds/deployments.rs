@@ -79,6 +79,8 @@ mod tests {
             started_at,
             ended_at: Some(started_at + 12_345),
             superseded: false,
+            cancelled: false,
+            is_rollback: false,
             for_base_image: false,
             rebuild: None,
             user: None,

@@ -53,6 +53,9 @@ pub async fn run(session: &Session, args: RollbackArgs) -> anyhow::Result<()> {
         )
         .await;
     }
+    if keep_env {
+        crate::staged_env::note(&session.client, &app, |_| false).await;
+    }
     let changed = session.client.send(call::rollback(&app, &Rollback { to, keep_env })).await?;
     let what = match keep_env {
         true => "rolling back; the variables stay as they are",

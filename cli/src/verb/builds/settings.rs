@@ -105,6 +105,9 @@ async fn apply(
         (_, true) => DeployedCode::Live,
         _ => DeployedCode::Latest,
     };
+    if deploy != DeployedCode::Nothing {
+        crate::staged_env::note(&session.client, &app, |_| false).await;
+    }
     let changed = session.client.send(call::change_settings(&app, &ChangeSettings { set, unset, deploy })).await?;
     let done = match (&changed.build, changed.repeats) {
         (Some(_), Some(build)) => format!("saved; retrying the latest deploy (build {build}) with these settings"),

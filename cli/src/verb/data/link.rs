@@ -73,6 +73,7 @@ pub(super) async fn change(
     wait: &WaitArg,
     done: &str,
 ) -> anyhow::Result<()> {
+    crate::staged_env::note(&session.client, app, |_| false).await;
     let changed = session.client.send(call::change_links(app, links)).await?;
     let waits = changed.deployment.is_some() && !wait.no_wait;
     wait::change(session, app, changed, wait, done).await?;

@@ -13,7 +13,7 @@ use pontoon_api::data::replication::SetReplicas;
 use pontoon_api::observability::outages::{Gap, Remedy, RemedyChange, SiteGap, Verdict};
 use pontoon_api::problems::Severity;
 use pontoon_api::states::Survival;
-use pontoon_model::{AppName, ProcessName, ProjectName, SiteName};
+use pontoon_model::{Action, AppName, ProcessName, ProjectName, Safeguard, SiteName};
 use serde::Serialize;
 use serde_json::json;
 
@@ -77,13 +77,15 @@ async fn protect(session: &Session, app: AppName, yes: &YesArg) -> anyhow::Resul
     let Verdict { mut needs, .. } = verdict(session, &app).await?;
     needs.push(app.clone());
     until_copied(session, &needs).await?;
-    let mut remedies = Vec::from_iter(verdict(session, &app).await?.gaps.into_iter().filter_map(|one| one.gap.remedy));
+    let offers = verdict(session, &app).await?.gaps.into_iter().flat_map(|one| one.gap.actions);
+    let mut steps = Vec::from_iter(offers.filter_map(|offer| Step::of(offer.action)));
     // Databases first: an app's second servo needs less.
-    remedies.sort_by_key(|remedy| (remedy.app == app, remedy.app.clone()));
-    remedies.dedup_by_key(|remedy| remedy.app.clone());
+    steps.sort_by_key(|step| (step.remedy.app == app, step.remedy.app.clone()));
+    steps.dedup_by_key(|step| step.remedy.app.clone());
+    let remedies = Vec::from_iter(steps.iter().map(|step| step.remedy.clone()));
     if !remedies.is_empty() {
         remedies.iter().for_each(|remedy| output::note(&format!("{remedy}.")));
-        for remedy in remedies.iter().filter(|remedy| restarts(remedy)) {
+        for Step { remedy, .. } in steps.iter().filter(|step| Remedy::restarts(step.by)) {
             output::note(&format!("{} restarts once for this.", remedy.app));
         }
         let no_terminal = Usage("add --yes to confirm without a terminal".into());
@@ -91,9 +93,9 @@ async fn protect(session: &Session, app: AppName, yes: &YesArg) -> anyhow::Resul
         ensure!(yes.yes || confirm::agrees("Go on?")?, "nothing was changed");
     }
     setting::undo_off(session, &app).await?;
-    for remedy in &remedies {
+    for Step { by, remedy } in &steps {
         let left = || format!("{} did not get {}; `pontoon protect {app}` continues", remedy.app, remedy.what);
-        apply(session, remedy).await.with_context(left)?;
+        apply(session, *by, remedy).await.with_context(left)?;
     }
     let after = until_in_effect(session, &app, &remedies).await?;
     let line = |SiteGap { site, gap }: &SiteGap| {
@@ -109,9 +111,17 @@ async fn protect(session: &Session, app: AppName, yes: &YesArg) -> anyhow::Resul
     Ok(())
 }
 
-fn restarts(remedy: &Remedy) -> bool {
-    let is_default_standby = |set: &SetReplicas| remedy.turns_on_second_copies && set.failover.is_none();
-    matches!(&remedy.change, RemedyChange::Replicas(set) if !is_default_standby(set))
+/// An offered action that this command takes.
+struct Step {
+    by: Safeguard,
+    remedy: Remedy,
+}
+
+impl Step {
+    fn of(action: Action) -> Option<Self> {
+        let Action::Protect { by, .. } = action else { return None };
+        Some(Self { by, remedy: Remedy::of(&action)? })
+    }
 }
 
 /// Waits for the copies that the cluster is making. The verdict says what hinders the others.
@@ -170,13 +180,13 @@ async fn until_in_effect(session: &Session, app: &AppName, made: &[Remedy]) -> a
     }
 }
 
-async fn apply(session: &Session, remedy: &Remedy) -> anyhow::Result<()> {
-    let Remedy { app, change, streams, turns_on_second_copies, .. } = remedy;
-    match change {
-        _ if *turns_on_second_copies => make_second_copy(session, app, restarts(remedy)).await,
-        _ if *streams => replicas::change(session, app, &SetReplicas::STREAMING).await.map(drop),
-        RemedyChange::Replicas(wanted) => replicas::change(session, app, wanted).await.map(drop),
-        RemedyChange::Scale(scale) => {
+async fn apply(session: &Session, by: Safeguard, Remedy { app, change, .. }: &Remedy) -> anyhow::Result<()> {
+    match (by, change) {
+        (Safeguard::DefaultStandby, _) => make_second_copy(session, app, false).await,
+        (Safeguard::DefaultReplica | Safeguard::VolumeWithReplica, _) => make_second_copy(session, app, true).await,
+        (Safeguard::ValkeyStandby, _) => replicas::change(session, app, &SetReplicas::STREAMING).await.map(drop),
+        (_, RemedyChange::Replicas(wanted)) => replicas::change(session, app, wanted).await.map(drop),
+        (_, RemedyChange::Scale(scale)) => {
             session.client.send(call::set_scale(app, scale)).await?;
             let continues = format!("the cluster continues to start it; see `pontoon ps --app {app}`");
             wait::unless_interrupted(until_scaled(&session.client, app, &[ProcessName::web()]), &continues)

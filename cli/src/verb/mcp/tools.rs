@@ -139,6 +139,7 @@ async fn status(client: &Client) -> anyhow::Result<Value> {
         "hosts": format!("{} of {} up", status.hosts_up, status.hosts),
         "servos": format!("{} of {} ready", status.servos_ready, status.servos),
         "problems": status.problems,
+        "actions": Vec::from_iter(status.problem_details.iter().flat_map(|problem| &problem.actions)),
     })))
 }
 

@@ -58,7 +58,8 @@ impl State {
         let is_requested_run =
             matches!(command, Command::RunJob(_)) && key.birth().is_none() && !self.predates_scoped_keys();
         if !needs_deduplication(command) && !is_requested_run {
-            return self.apply_command(command);
+            let outcome = self.apply_command(command);
+            return self.readable_by_all(outcome);
         }
         match self.answers.status(*key) {
             KeyStatus::New => {}
@@ -70,11 +71,20 @@ impl State {
             return Err(Rejected::needs_level(command.level()));
         }
         let outcome = self.check_exclusive(command).and_then(|()| self.apply_within_rules(command));
+        let outcome = self.readable_by_all(outcome);
         if let Some(app) = may_start_volume_task(command) {
             self.record_volume_task(app);
         }
         self.answers.remember(*key, self.header.index, self.header.time, &outcome);
         outcome
+    }
+
+    /// A refusal is stored, and sent to the controller that has asked, which may be of the previous version.
+    fn readable_by_all(&self, outcome: Outcome) -> Outcome {
+        if self.feature_level() >= level::ACTIONS {
+            return outcome;
+        }
+        outcome.map_err(|rejected| Rejected { actions: Vec::new(), ..rejected })
     }
 
     /// The steps of an operation do not come this way: it has had their data to itself since its start.

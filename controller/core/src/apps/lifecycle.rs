@@ -143,7 +143,7 @@ impl State {
             .is_some_and(|row| row.settings.service.is_some() && !row.settings.volumes.is_empty());
         if is_stateful && scale.count.total() > 1 {
             return Err(Rejected::invalid(format!(
-                "{} is a service, and two of its servos would write to the same files; give it more --memory instead",
+                "{} is a service, and two of its servos would write to the same files; give it more memory instead",
                 app.name
             )));
         }

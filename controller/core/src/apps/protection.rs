@@ -1,6 +1,6 @@
 //! Locks: apps, data and projects that cannot be deleted.
 
-use pontoon_model::{App, AppName, ProjectName};
+use pontoon_model::{Action, App, AppName, ProjectName, advice};
 
 use super::commands::ProtectApp;
 use crate::outcome::{Outcome, Rejected, Reply};
@@ -62,9 +62,8 @@ impl State {
             return Err(locked_project(project, &format!("{owner} and its data cannot be deleted")));
         }
         let Some(app) = self.locking_app(owner) else { return Ok(()) };
-        Err(Rejected::conflict(format!(
-            "{app} is locked against deletion; if this is intended, run `pontoon app unlock {app}` first"
-        )))
+        let unlock = Action::UnlockApp { app: app.clone() };
+        Err(Rejected::conflict(advice!("{app} is locked against deletion; if this is intended, run {} first", unlock)))
     }
 
     pub(crate) fn check_project_unlocked(&self, name: &ProjectName) -> Result<(), Rejected> {
@@ -84,7 +83,9 @@ impl State {
 }
 
 fn locked_project(name: &ProjectName, consequence: &str) -> Rejected {
-    Rejected::conflict(format!(
-        "the project {name} is locked, so {consequence}; if this is intended, run `pontoon project unlock {name}` first"
+    let unlock = Action::UnlockProject { project: name.clone() };
+    Rejected::conflict(advice!(
+        "the project {name} is locked, so {consequence}; if this is intended, run {} first",
+        unlock
     ))
 }

@@ -427,7 +427,7 @@ pub(crate) fn refuse_beside(app: &AppName, settings: &ReleaseSettings) -> Result
     match settings.volumes.is_empty() {
         true => Ok(()),
         false => Err(Rejected::conflict(format!(
-            "{app} has volumes, which only one release can use at a time; deploy the other one as a separate app, with --app"
+            "{app} has volumes, which only one release can use at a time; deploy the other one as a separate app"
         ))),
     }
 }

@@ -124,7 +124,7 @@ impl State {
         if matches!(build.state, BuildState::Ended { .. }) {
             return Err(Rejected::conflict(format!("build {id} of {app} has already finished")));
         }
-        let outcome = BuildOutcome::Failed { reason: "it was cancelled".into(), last_lines: Vec::new() };
+        let outcome = BuildOutcome::Failed { reason: Deployment::CANCELLED.into(), last_lines: Vec::new() };
         self.put_build(Build { state: BuildState::Ended { at: self.header.time, outcome }, ..Build::clone(&build) });
         self.build_failed(app, *id);
         self.note_cancelled(*id);
@@ -144,7 +144,7 @@ impl State {
                 "deployment {id} of {app} cannot be cancelled any more; `pontoon rollback` goes back to the previous release"
             )));
         }
-        let (reason, last_lines) = ("it was cancelled".to_owned(), Vec::new());
+        let (reason, last_lines) = (Deployment::CANCELLED.to_owned(), Vec::new());
         self.apply_op(&Op::FailDeployment { deployment: *id, version: row.version, reason, last_lines });
         let was_live = self.app(app).is_some_and(|app| app.been_live.contains(&row.release));
         if let Some(&ReleaseReason::Deploy { build }) = self.release(app, row.release).map(|release| &release.reason)
@@ -337,10 +337,15 @@ impl State {
         Ok(self.make_release(app, release))
     }
 
-    /// The changes of variables that wait for the next release.
-    fn staged_env(&self, app: &App) -> Previous<String, Secret> {
+    /// The release that is on its way, or else the live one.
+    pub fn awaited_release(&self, app: &App) -> Option<&Release> {
         let newest = app.deployment.and_then(|id| self.deployment(id)).map(|row| row.release);
-        match newest.or(app.live.map(|live| live.release)).and_then(|number| self.release(&app.name, number)) {
+        self.release(&app.name, newest.or(app.live.map(|live| live.release))?).map(|release| &**release)
+    }
+
+    /// The changes of variables that wait for the next release.
+    pub fn staged_env(&self, app: &App) -> Previous<String, Secret> {
+        match self.awaited_release(app) {
             Some(release) if !self.predates_undo() => difference(&app.env, &release.env),
             _ => Previous::new(),
         }

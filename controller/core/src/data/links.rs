@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::accounts::Email;
-use pontoon_model::{AppName, Engine, Link, ReleaseNumber};
+use pontoon_model::{Action, AppName, Engine, Link, ReleaseNumber, advice};
 
 use super::commands::ChangeLinks;
 use crate::outcome::{Outcome, Rejected, Reply};
@@ -127,9 +127,10 @@ impl State {
             Some((app, ..)) if self.are_apart(app, service) => Err(Rejected::conflict(format!(
                 "{service} is attached to an app of another project; ask somebody of both projects to run `pontoon db detach` first"
             ))),
-            Some((app, ..)) => Err(Rejected::conflict(format!(
-                "{service} is attached to {app}; run `pontoon db detach {service} --app {app}` first"
-            ))),
+            Some((app, link, _)) => {
+                let detach = Action::Detach { app: app.clone(), service: service.clone(), link: link.clone() };
+                Err(Rejected::conflict(advice!("{service} is attached to {app}; run {} first", detach)))
+            }
         }
     }
 

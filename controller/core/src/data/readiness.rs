@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use pontoon_model::Readiness::{Copying, Excluded, Missing, Pending, Stored};
 use pontoon_model::{
-    App, AppName, BackupsRow, Digest, Fate, Readiness, Release, RescuePart, RescuePartKind as Kind, StoredData,
-    StoredState, Timestamp, VolumeAction, VolumesRow, list_paths,
+    Action, Advice, App, AppName, BackupsRow, Digest, Fate, Readiness, Release, RescuePart, RescuePartKind as Kind,
+    StoredData, StoredState, Timestamp, VolumeAction, VolumesRow, advice, list_paths,
 };
 
 use super::{adoption, rescue, volumes, wal_archive};
@@ -109,23 +109,25 @@ fn assumed_state(state: &State, now: Timestamp) -> StoredState {
 struct Verdict {
     state: Readiness,
     why: Option<String>,
-    next_step: Option<String>,
+    next_step: Option<Advice>,
 }
 
 impl Verdict {
     const STORED: Self = Self { state: Stored, why: None, next_step: None };
 
     fn new(state: Readiness, why: impl Into<String>) -> Self {
-        Self { state, why: Some(why.into()), next_step: (state == Copying).then(|| FOLLOW.to_owned()) }
+        Self { state, why: Some(why.into()), next_step: (state == Copying).then(|| FOLLOW.into()) }
     }
 
-    fn next_step(self, step: impl Into<String>) -> Self {
+    fn next_step(self, step: impl Into<Advice>) -> Self {
         Self { next_step: Some(step.into()), ..self }
     }
 
     fn about(self, kind: Kind, name: Option<&AppName>) -> RescuePart {
         let Self { state, why, next_step } = self;
-        RescuePart { kind, name: name.cloned(), state, data_at: None, why, next_step }
+        let (next_step, actions) = next_step.map(|step| (step.text, step.actions)).unzip();
+        let actions = actions.unwrap_or_default();
+        RescuePart { kind, name: name.cloned(), state, data_at: None, why, next_step, actions }
     }
 }
 
@@ -155,12 +157,10 @@ fn outside_volumes(state: &State, app: &App, written: &WrittenPaths) -> Option<R
     if state.adoption_of(name).is_some() {
         return Some(Verdict::new(Pending, format!("{why}; they are moving into one")).about(Kind::Files, Some(name)));
     }
+    let (adopt, finding) = (Action::Adopt { app: name.clone(), prefer: None }, adoption::FINDING);
+    let next_step = advice!("{} keeps them; or dismiss the finding {finding}PATH if they do not matter", adopt);
     let first = if state.feature_level() < level::ADOPTION { "after `pontoon upgrade --finalize`, " } else { "" };
-    let next_step = format!(
-        "{first}`pontoon volume adopt --app {name}` keeps them; or dismiss the finding {}PATH if they do not \
-         matter",
-        adoption::FINDING
-    );
+    let next_step = next_step.within(|step| format!("{first}{step}"));
     Some(Verdict::new(Missing, why).next_step(next_step).about(Kind::Files, Some(name)))
 }
 
@@ -179,7 +179,7 @@ impl Target<'_> {
             Verdict::new(Missing, refusal.message)
         } else if let Some(trouble) = progress.trouble.as_ref().filter(|_| !has_backup) {
             Verdict::new(Missing, format!("its backup has failed: {}", trouble.error))
-                .next_step("fix that, then run `pontoon backup create`")
+                .next_step(advice!("fix that, then run {}", Action::MakeBackup))
         } else if !has_backup {
             Verdict::new(Copying, "the target has no backup of it yet")
         } else if let Some(error) = &self.row.latest_error {
@@ -196,7 +196,7 @@ impl Target<'_> {
     fn build(&self, release: &Release) -> RescuePart {
         let verdict = match self.stored.and_then(|stored| stored.builds.get(&release.app)) {
             _ if !self.row.target.bundles => {
-                Verdict::new(Excluded, "the target was set with --no-bundles, so it needs a deploy after a rescue")
+                Verdict::new(Excluded, "the target leaves out the built apps, so it needs a deploy after a rescue")
             }
             Some(Some(bundle)) if *bundle == release.bundle.digest => Verdict::STORED,
             Some(None) if !self.is_new(release.created_at) => {
@@ -283,17 +283,14 @@ impl Target<'_> {
     /// `gap` says what the target lacks. This adds whether a snapshot will close it.
     fn verdict_on_gap(&self, row: &VolumesRow, gap: &str, is_new: bool) -> Verdict {
         let (state, app) = (self.state, &row.app);
-        let take_one = match state.service(app) {
-            Some(_) => format!("`pontoon db backup {app}`"),
-            None => format!("`pontoon volume snapshot --app {app}`"),
-        };
+        let take_one = state.snapshot_action(app);
         let under_way = |what: String| Verdict::new(if is_new { Pending } else { Copying }, format!("{gap}; {what}"));
         if let Some(task) = state.volume_task(app) {
             return under_way(format!("it is {}", task.progress()));
         }
         if volumes::schedule(state, app).every_secs == 0 {
             return Verdict::new(Excluded, format!("{gap}, and its scheduled snapshots are off"))
-                .next_step(format!("{take_one} copies it once"));
+                .next_step(advice!("{} copies it once", take_one));
         }
         if let Err(refusal) = state.checked_action(app, &VolumeAction::Snapshot) {
             return Verdict::new(Missing, format!("{gap}, and none can be made")).next_step(refusal.message);
@@ -303,7 +300,7 @@ impl Target<'_> {
             return Verdict::new(Missing, format!("{gap}, and none is made while it is scaled to 0"))
                 .next_step(format!("start it with `pontoon scale server=1 --app {app}`"));
         }
-        let retry = format!("fix that, then run {take_one}");
+        let retry = advice!("fix that, then run {}", take_one);
         if let Some(error) = volumes::failure_with_target(state, app) {
             return Verdict::new(Missing, format!("{gap}, and its last snapshot failed: {error}")).next_step(retry);
         }

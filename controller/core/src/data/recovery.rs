@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, HostName, HostState, Place, Replica, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
+    Action, Advice, AppName, HostName, HostState, Place, Replica, RestoreTo, Timestamp, VolumeAction, VolumeSnapshot,
+    VolumesRow, advice,
 };
 
 use super::{volume_replica, volumes, wal_archive};
@@ -54,41 +55,49 @@ impl DataCopy {
     }
 
     /// What continues the app on this copy.
-    pub fn command(&self, state: &State, app: &AppName) -> String {
+    pub fn action(&self, state: &State, app: &AppName) -> Action {
+        let restore = |to, time: &Timestamp| {
+            let snapshot = state.volumes_of(app).and_then(|row| newest_snapshot(state, row));
+            Action::Restore { app: app.clone(), snapshot: snapshot.map_or(0, |one| one.number), to, time: *time }
+        };
         match self {
-            Self::Standby(standby) => format!("pontoon db failover {standby}"),
-            Self::Replica(_) => format!("pontoon volume failover --app {app}"),
-            Self::Archive(_) => format!("pontoon db restore {app} --latest"),
-            Self::Snapshot(_) if state.service(app).is_some() => format!("pontoon db restore {app}"),
-            Self::Snapshot(_) => format!("pontoon volume restore --app {app}"),
+            Self::Standby(standby) => Action::PromoteStandby { app: app.clone(), standby: standby.clone() },
+            Self::Replica(time) => {
+                let is_lossless = volume_replica::current(state, app).is_some_and(Replica::is_lossless);
+                Action::FailOver { app: app.clone(), is_host_up: false, loses_after: (!is_lossless).then_some(*time) }
+            }
+            Self::Archive(time) => restore(RestoreTo::EndOfArchive, time),
+            Self::Snapshot(time) if state.service(app).is_some() => restore(RestoreTo::NewestBackup, time),
+            Self::Snapshot(time) => restore(RestoreTo::NewestSnapshot, time),
         }
     }
 }
 
 /// A next step for an app that cannot use its volumes.
-pub fn advice(state: &State, app: &AppName) -> String {
+pub fn advice(state: &State, app: &AppName) -> Advice {
     match state.replicated(app) {
-        Some(_) => format!("`pontoon db show {app}` says whether another member can take over"),
+        Some(_) => format!("`pontoon db show {app}` says whether another member can take over").into(),
         None => advice_without_members(state, app),
     }
 }
 
 /// The same for an app that has no members, or has lost all of them.
-pub(crate) fn advice_without_members(state: &State, app: &AppName) -> String {
+pub(crate) fn advice_without_members(state: &State, app: &AppName) -> Advice {
     let row = state.volumes_of(app);
     let Some(host) = row.and_then(|row| absent_replica(state, row)) else {
-        return match row.and_then(|row| newest_copy(state, row)) {
-            Some(copy) => format!("`{}` continues on its newest copy", copy.command(state, app)),
-            None => "there is no copy to restore".to_owned(),
+        return match row.and_then(|row| newest_copy(state, row)).map(|copy| copy.action(state, app)) {
+            Some(action) => advice!("{} continues on its newest copy", action),
+            None => "there is no copy to restore".into(),
         };
     };
     let wait = format!("bring back {host}, whose replica is its newest copy, and fail over to that");
     // Without a number, a restore is refused while a replica is newer.
     match row.and_then(|row| newest_snapshot(state, row)) {
-        Some(VolumeSnapshot { number, .. }) => {
-            format!("{wait}; otherwise `pontoon volume restore {number} --app {app}` continues on an older one")
+        Some(VolumeSnapshot { number, at, .. }) => {
+            let restore = Action::Restore { app: app.clone(), snapshot: *number, to: RestoreTo::Snapshot, time: *at };
+            advice!("{wait}; otherwise {} continues on an older one", restore)
         }
-        None => format!("{wait}; there is no other copy"),
+        None => format!("{wait}; there is no other copy").into(),
     }
 }
 

@@ -39,6 +39,9 @@ pub struct Announce {
     pub event: String,
     pub text: String,
     pub details: BTreeMap<String, String>,
+    /// Webhooks for this app get it too.
+    #[since(8)]
+    pub app: Option<pontoon_model::AppName>,
 }
 
 /// Adds a log drain, or replaces the one of this name.

@@ -68,7 +68,7 @@ impl State {
     }
 
     pub(crate) fn announce(&mut self, command: &Announce) -> Outcome {
-        let Announce { key, event, text, details } = command.clone();
+        let Announce { key, event, text, details, app } = command.clone();
         let now = self.header.time;
         let Some(row) = self.webhooks.as_mut().filter(|row| !row.told.contains_key(&key)) else {
             return Ok(Reply::Done);
@@ -80,7 +80,7 @@ impl State {
         {
             told.remove(&oldest);
         }
-        self.tell(&event, None, text, details);
+        self.tell(&event, app.as_ref(), text, details);
         Ok(Reply::Done)
     }
 

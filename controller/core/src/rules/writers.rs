@@ -12,7 +12,7 @@ pub(super) fn check(Change { before, after, apps }: &Change<'_>) -> Result<(), R
     for &app in apps {
         if has_two_servers(after, app) && !has_two_servers(before, app) {
             return Err(Rejected::conflict(format!(
-                "{app} is a service, and two of its servos would write to the same files; give it more --memory, or \
+                "{app} is a service, and two of its servos would write to the same files; give it more memory, or \
                  try things on a copy from `pontoon db fork`"
             )));
         }

@@ -191,7 +191,7 @@ impl Rejected {
              reached in the last {} minutes; send it later, or without the key",
             CLIENT_KEPT_FOR.as_secs() / 60
         );
-        Self { kind: RejectedKind::Busy, message }
+        Self::new(RejectedKind::Busy, message)
     }
 }
 

@@ -33,7 +33,7 @@ pub fn obstacles(state: &State, host: &HostName, now: Timestamp) -> Vec<String> 
         let (Effect::Stops { process, why } | Effect::Shrinks { process, why, .. }) = effect else { continue };
         // Such as for another architecture.
         if !after.builds().any(|build| build.app == app && !matches!(build.state, BuildState::Ended { .. })) {
-            let why = why.map(|why| format!(" ({why}; {host} counts as down)")).unwrap_or_default();
+            let why = why.map(|why| format!(" ({why}; that is without {host})")).unwrap_or_default();
             found.push(format!("no other host can take the {process} servos of {app}{why}"));
         }
     }

@@ -2,21 +2,18 @@
 //!
 //! - `sequence` draws steps from a seed, runs them, and shrinks those that fail.
 //! - `actions` are what people do, and what goes wrong. Each chooses its arguments from the state.
-//! - `cluster` plays the leader, the agents and their disks.
-//! - `oracles` say what must hold. They keep their own records, apart from the product's rules.
-//! - `coverage` fails the test if a command or an operation never took effect.
+//! - [`pontoon_simulator`] has the cluster and the oracles.
+//!
+//! The test also fails if a command or an operation never took effect.
 
 mod actions;
-mod cluster;
-mod coverage;
 mod dice;
-mod oracles;
 mod sequence;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use coverage::Coverage;
+use pontoon_simulator::coverage::Coverage;
 use sequence::Failure;
 
 /// About a minute without optimization.

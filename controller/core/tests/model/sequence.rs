@@ -5,10 +5,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use pontoon_core::level;
 
 use super::actions::{Action, FINALIZE_UPGRADE, INTERRUPTIONS, THEMES};
-use super::cluster::Cluster;
-use super::coverage::Coverage;
 use super::dice::Dice;
-use super::oracles::{self, Rule};
+use pontoon_simulator::cluster::Cluster;
+use pontoon_simulator::coverage::Coverage;
+use pontoon_simulator::oracles::{self, Rule};
 
 /// An episode sets up what its theme needs, and then draws mostly from that theme.
 const EPISODES: usize = 2;

@@ -1,5 +1,6 @@
 //! One file for each page, with its routes and the handlers of its forms.
 
+pub(crate) mod actions;
 pub(crate) mod app;
 mod cluster;
 mod data;
@@ -23,6 +24,7 @@ use crate::failure::Failure;
 pub(crate) fn routes() -> Routes {
     [
         home::routes(),
+        actions::routes(),
         search::routes(),
         streams::routes(),
         new::routes(),

@@ -3,7 +3,7 @@
 use pontoon_api::operations::{Operation, OperationStep};
 use pontoon_api::query::AppQuery;
 use pontoon_api::states::{OperationKind, OperationState};
-use pontoon_model::OperationId;
+use pontoon_model::{Action, OperationId};
 
 use crate::pages::prelude::*;
 
@@ -53,8 +53,9 @@ async fn list(api: Api) -> Answer<Markup> {
 async fn show(api: Api, Path(id): Path<String>) -> Answer<Markup> {
     let one = api.send(call::show_operation(parse_id(&id)?)).await?;
     let cancel = Form::new(Endpoint::CancelOperation, format!("{}/cancel", page_of(one.id)), "Cancel the operation");
-    let actions = html! {
+    let buttons = html! {
         @if is_running(&one) { (cancel.ask("It stops, and what it has created is removed unless that is ready or in use.")) }
+        (actions::buttons(&one.actions))
         @if one.state == OperationState::Done { a.button.primary href=(subject_of(&one)) { "Continue" } }
     };
     let content = html! {
@@ -62,7 +63,7 @@ async fn show(api: Api, Path(id): Path<String>) -> Answer<Markup> {
         (notices(Tone::Bad, &one.error))
         (ui::log::last_lines(&one.last_lines))
         (notices(Tone::Warning, one.warnings.iter().chain(&one.left)))
-        (notices(Tone::Neutral, &one.undo))
+        @for undo in &one.undo { (ui::notice(Tone::Neutral, advice(undo, &one.actions))) }
         @if let Some(found) = one.rehearsal { p { "The upgrade works: " (found) "." } }
         dl.facts {
             (fact("State", one.state.badge()))
@@ -73,7 +74,7 @@ async fn show(api: Api, Path(id): Path<String>) -> Answer<Markup> {
     };
     let page = Page::new(Section::Operations, one.id).state(one.state.as_str()).busy(is_running(&one));
     Ok(page.show(html! {
-        (card(&capitalized(&one.title)).action(actions).show(content))
+        (card(&capitalized(&one.title)).action(buttons).show(content))
         @if let Some(report) = &one.drill { (super::cluster::drill::report(report)) }
     }))
 }
@@ -115,13 +116,24 @@ fn build_link(step: &OperationStep) -> Markup {
 }
 
 /// For the page of an app's data, which shows its volume task itself.
-pub(super) async fn running_for(api: &Api, app: &AppName) -> Answer<Option<Markup>> {
-    let mut all = api.send(call::list_operations(&AppQuery { app: Some(app.clone()) })).await?;
-    all.retain(|one| is_running(one) && one.kind != OperationKind::VolumeTask);
+pub(super) fn running(all: &[Operation]) -> Option<Markup> {
+    let all = Vec::from_iter(all.iter().filter(|one| is_running(one) && one.kind != OperationKind::VolumeTask));
     let notice = |one: &Operation| {
         ui::notice(Tone::Busy, html! { "The cluster is " (one.title) ". " a href=(page_of(one.id)) { "Follow it" } })
     };
-    Ok((!all.is_empty()).then(|| html! { @for one in &all { (notice(one)) } }))
+    (!all.is_empty()).then(|| html! { @for one in &all { (notice(one)) } })
+}
+
+/// The latest operation of an app that has replaced its data, while that can be undone.
+pub(super) fn undo_card(all: &[Operation]) -> Markup {
+    let Some(one) = all.iter().find(|one| !one.actions.is_empty()) else { return html! {} };
+    let undo = one.actions.iter().filter(|offer| matches!(offer.action, Action::Restore { .. }));
+    card("Last change of its data").action(actions::buttons(undo)).show(html! {
+        p {
+            a href=(page_of(one.id)) { (capitalized(&one.title)) }
+            ", " (time(one.ended_at.unwrap_or(one.started_at))) "."
+        }
+    })
 }
 
 async fn cancel(form: Submitted, Path(id): Path<String>) -> Answer<Done> {

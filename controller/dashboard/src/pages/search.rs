@@ -55,6 +55,12 @@ async fn find(api: &Api, search: &str) -> Answer<Vec<Found>> {
     hosts.iter().for_each(|host| {
         offer(Icon::Machine, host.name.to_string(), host.site.as_str(), "Machine", format!("/hosts/{}", host.name))
     });
+    for one in api.send(call::list_balancers()).await.if_allowed()?.unwrap_or_default() {
+        offer(Icon::Globe, one.name.to_string(), one.site.as_str(), "Balancer", "/hosts#balancers".into());
+    }
+    for one in api.send(call::list_users()).await.if_allowed()?.unwrap_or_default() {
+        offer(Icon::Person, one.email.to_string(), "", "Person", Section::People.place().path.into());
+    }
     domains.iter().for_each(|one| offer(Icon::Globe, one.domain.clone(), "", "Domain", Tab::Domains.of(&one.app)));
     for (app, subject) in apps.iter().map(|app| (&app.name, subject(&app.name))) {
         for (tab, place) in Tab::ALL[1..].iter().filter(|tab| tab.fits(subject)).map(|tab| (tab, tab.place())) {

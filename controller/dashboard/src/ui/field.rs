@@ -57,6 +57,11 @@ impl Field {
         }
     }
 
+    /// With whether it is a checkbox.
+    pub(super) fn label(&self) -> (&str, bool) {
+        (&self.label, self.kind == Kind::Switch)
+    }
+
     pub(crate) fn text(name: &str, label: &str) -> Self {
         Self::new(Kind::Input("text"), name, label)
     }

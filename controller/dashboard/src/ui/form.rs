@@ -11,7 +11,7 @@ use pontoon_api::Endpoint;
 use pontoon_model::Digest;
 
 use super::field::{Entered, Field};
-use super::{Tone, notice, refusal};
+use super::{Tone, controls, notice, refusal_with};
 use crate::submit::{Returned, revision_field};
 use crate::text::{joined, message};
 use crate::typed::Typed;
@@ -139,6 +139,17 @@ impl Form {
         }
     }
 
+    /// For a form that is a page of its own.
+    pub(crate) fn with_cancel(self, back: &str) -> Markup {
+        self.draw(Some(html! { a.button href=(back) { "Cancel" } }))
+    }
+
+    /// Why it was refused, with its labels in the place of flags.
+    fn reworded(&self, refusal: &str) -> String {
+        let named = |name: &str| self.fields.iter().chain(&self.more).find(|field| field.name == name);
+        controls::with_labels(refusal, |name| named(name).map(Field::label))
+    }
+
     fn id(&self) -> String {
         format!("form-{}", Digest::of_json(&(&self.action, &self.hidden)).short())
     }
@@ -190,10 +201,13 @@ impl Form {
             typed.is_some_and(|typed| typed.text(&revision_field(self.endpoint)) != self.revision(&visit));
         let is_conflict =
             is_outdated && returned.is_some_and(|returned| returned.failure.status == http::StatusCode::CONFLICT);
-        let wrong = returned.filter(|_| !is_conflict).and_then(|returned| self.wrong_field(returned));
+        let offers = returned.map_or(&[][..], |returned| &returned.failure.actions);
+        let wrong =
+            returned.filter(|_| !is_conflict && offers.is_empty()).and_then(|returned| self.wrong_field(returned));
         let review =
             returned.and_then(|returned| Some((returned.failure.review.as_ref()?, returned.typed.fingerprint())));
-        let why = returned.filter(|_| review.is_none()).map(|returned| returned.failure.message.as_str());
+        let why = returned.filter(|_| review.is_none()).map(|returned| self.reworded(&returned.failure.message));
+        let why = why.as_deref();
         let entered = |field: &Field| {
             // A field that was not touched gets what somebody else may have saved meanwhile.
             let is_touched =
@@ -211,7 +225,9 @@ impl Form {
         html! {
             form.form.bare[is_bare] #(id) method="post" action=(self.action) enctype=[has_files.then_some("multipart/form-data")] {
                 (self.hidden_fields(&visit, returned))
-                (refusal(why.filter(|_| wrong.is_none())))
+                @if let Some(why) = why.filter(|_| wrong.is_none()) {
+                    div.refusal role="alert" { (refusal_with(Tone::Bad, why, offers)) }
+                }
                 @if is_outdated && !is_conflict { (notice(Tone::Warning, html! { "Somebody else has changed these settings meanwhile." })) }
                 (self.content)
                 @if !self.fields.is_empty() { (fields(&self.fields)) }

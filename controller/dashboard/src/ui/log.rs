@@ -135,7 +135,7 @@ pub(crate) fn lines(log: &Log, follow: Option<&str>) -> Markup {
     });
     let shown = Vec::from_iter(fitting);
     let late =
-        "Lines are missing: the log could not be read completely before the timeout. `pontoon logs` waits longer.";
+        "Lines are missing: the log could not be read completely before the timeout. `$ pontoon logs` waits longer.";
     html! {
         (notices(Tone::Warning, (!log.is_complete).then_some(late)))
         div.log #output tabindex="0" role="region" aria-label="Output" data-follow=[follow] { @for line in shown.iter().rev() { (line) } }

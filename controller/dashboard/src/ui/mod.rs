@@ -2,6 +2,7 @@
 
 mod badge;
 pub(crate) mod chart;
+pub(crate) mod controls;
 mod field;
 mod form;
 mod icon;
@@ -15,11 +16,11 @@ pub(crate) use field::Field;
 pub(crate) use form::Form;
 pub(crate) use icon::Icon;
 use maud::{Markup, Render, html};
-use pontoon_api::Endpoint;
+use pontoon_api::{Endpoint, Offer};
 use pontoon_model::AppName;
 pub(crate) use table::{List, table};
 
-use crate::text::message;
+use crate::text::{advice, message};
 use crate::visit::may;
 
 /// A titled part of a page. One without content is left out, as when it has only a form that the visitor may not use.
@@ -75,6 +76,12 @@ pub(crate) fn notices(tone: Tone, texts: impl IntoIterator<Item: AsRef<str>>) ->
 /// Why a form was refused, if it was.
 pub(crate) fn refusal(why: Option<&str>) -> Markup {
     html! { @if why.is_some() { div.refusal role="alert" { (notices(Tone::Bad, why)) } } }
+}
+
+/// A refusal of the API, with the buttons of what would lift it.
+pub(crate) fn refusal_with(tone: Tone, why: &str, offers: &[Offer]) -> Markup {
+    let buttons = crate::pages::actions::buttons(offers);
+    notice(tone, html! { (advice(why, offers)) @if !offers.is_empty() { div.actions { (buttons) } } })
 }
 
 /// In place of a list: that it is empty, and what fills it.

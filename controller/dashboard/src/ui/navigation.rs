@@ -41,7 +41,7 @@ macro_rules! places {
 places!(Section {
     Overview: "/", "Overview", Map, ShowStatus, "home sites status problems";
     Apps: "/apps", "Apps", App, ListApps, "applications deployments deploys websites";
-    Projects: "/projects", "Projects", Folder, ListProjects, "compose members quota";
+    Projects: "/projects", "Projects", Folder, ListProjects, "compose members quota lock network";
     Data: "/data", "Databases", Database, ListServices, "storage disks volumes services postgres standby replicas";
     Templates: "/templates", "Templates", Grid, SearchTemplates, "gallery catalogue";
     Operations: "/operations", "Operations", Clock, ListOperations, "tasks progress cancel";
@@ -52,10 +52,10 @@ places!(Section {
     Backups: "/backups", "Backups", Archive, ShowBackups, "s3";
     Alerts: "/alerts", "Alerts", Bell, ListWebhooks, "webhooks notifications slack mail";
     LogDrains: "/log-drains", "Log drains", Lines, ListLogDrains, "syslog";
-    People: "/people", "People", People, ListUsers, "users invite team sso sign-in";
+    People: "/people", "People", People, ListUsers, "users invite team sso sign-in allowlist second factor";
     Tokens: "/tokens", "Tokens", Key, ListTokens, "api keys";
     Activity: "/activity", "Activity", Pulse, ShowAudit, "audit log history changes";
-    Account: "/account", "Account", Person, ShowAccount, "password totp 2fa sessions";
+    Account: "/account", "Account", Person, ShowAccount, "password totp 2fa second factor sessions";
     Manual: "/manual", "Manual", Lines, ShowOpenApi, "docs documentation help guide tutorial";
     Reference: "/reference", "API", Code, ShowOpenApi, "rest reference docs";
 });
@@ -88,9 +88,10 @@ places!(Tab {
     Scaling: "/scaling", "Scaling", Grid, ShowAutoscale, "autoscaling autoscale memory";
     Jobs: "/jobs", "Jobs", Clock, ListJobs, "cron run";
     Domains: "/domains", "Domains", Globe, ListDomains, "dns ports";
-    Traffic: "/traffic", "Traffic", Lock, ShowTraffic, "maintenance password";
+    Traffic: "/traffic", "Traffic", Lock, ShowTraffic, "maintenance password allowlist";
     Data: "/data", "Data", Database, ShowData, "storage disks database volumes snapshots restore";
-    Settings: "/settings", "Settings", Folder, ShowLimits, "labels delete destroy";
+    Settings: "/settings", "Settings", Folder, ShowLimits,
+        "labels delete destroy lock limits start build command health";
 });
 
 impl Tab {

@@ -38,7 +38,9 @@ impl Folder {
     }
 
     pub(super) async fn add(&mut self, field: &mut Field<'_>) -> Answer<()> {
-        let Some(path) = field.file_name().and_then(inside) else { return Ok(()) };
+        // That is how a browser sends a quote.
+        let name = field.file_name().map(|name| name.replace("%22", "\""));
+        let Some(path) = name.as_deref().and_then(inside) else { return Ok(()) };
         let name = path.display();
         if path.as_os_str().len() > MAX_PATH {
             return Err(Failure::of_field("files", format!("A path may have {MAX_PATH} bytes. Shorten {name:.80}…")));
@@ -58,7 +60,7 @@ impl Folder {
             self.rules += length;
         }
         if self.rules > MAX_TEXT.0 {
-            let why = format!("The ignore files have more than {MAX_TEXT} together. Use `pontoon deploy`.");
+            let why = format!("The ignore files have more than {MAX_TEXT} together. Use `$ pontoon deploy`.");
             return Err(Failure::of_field("files", why));
         }
         Ok(())

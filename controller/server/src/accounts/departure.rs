@@ -71,5 +71,5 @@ pub(crate) fn problem(state: &State, app: &App) -> Option<Problem> {
     let (what, steps): (Vec<_>, Vec<_>) =
         state.paused(app).map(|(work, author)| <(_, _)>::from(describe(&app.name, work, author))).unzip();
     let problem = Problem::of_app(Severity::Warning, ProblemKind::AuthorGone, &app.name, what.join("; "));
-    Some(problem.next_step(steps.first()?))
+    Some(problem.next_step(steps.first()?.as_str()))
 }

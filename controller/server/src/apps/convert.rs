@@ -140,12 +140,21 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             .chain(other_versions(state, app, row))
             .collect(),
         superseded: row.is_superseded(),
+        cancelled: row.is_cancelled(),
+        is_rollback: is_rollback(state, row),
         started_at: row.started_at.0,
         ended_at: match row.phase {
             Phase::Done { at } | Phase::Failed { at, .. } | Phase::Watched { at, .. } => Some(at.0),
             _ => None,
         },
     }
+}
+
+/// Later deployments of its release are restarts.
+fn is_rollback(state: &State, row: &Deployment) -> bool {
+    let release = state.release(&row.app, row.release);
+    release.is_some_and(|release| matches!(release.reason, pontoon_model::ReleaseReason::Rollback { .. }))
+        && state.first_deployment_of(&row.app, row.release).is_some_and(|first| first.id == row.id)
 }
 
 fn unchecked(state: &State, Deployment { is_unchecked, release, app, .. }: &Deployment) -> Option<String> {

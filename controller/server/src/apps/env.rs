@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
+use pontoon_api::apps::staged::{StagedEnv, StagedValue};
 use pontoon_api::{ChangeEnv, Changed};
 use pontoon_core::{Command, State, check_env_value, command};
 use pontoon_model::{AppName, CollectMap, Secret, SecretPlace, ServiceSettings};
@@ -20,6 +21,26 @@ pub(crate) async fn show(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<BTreeMap<String, String>>> {
     opened(&cluster, &state, &app).map(Json)
+}
+
+pub(crate) async fn show_staged(
+    Context(cluster): Context<Cluster>,
+    Path(app): Path<AppName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<StagedEnv>> {
+    let open = |name: &String, value: Option<&Secret>| {
+        value.map(|value| cluster.sealing.open_one(&place(&app, name), value)).transpose()
+    };
+    let (row, mut all) = (find_app(&state, &app)?, StagedEnv::default());
+    for name in state.staged_env(row).keys() {
+        let live = state.awaited_release(row).and_then(|release| release.env.get(name));
+        let value = StagedValue { live: open(name, live)?, staged: open(name, row.env.get(name))? };
+        // A value has another sealed form after it was removed and set again.
+        if value.live != value.staged {
+            all.0.insert(name.clone(), value);
+        }
+    }
+    Ok(Json(all))
 }
 
 /// The variables of an app, decrypted.

@@ -4,7 +4,7 @@ use axum::extract::State as Context;
 use axum::response::{IntoResponse, Response};
 use pontoon_api::apps::{Lock, Protection};
 use pontoon_api::{App, CreateApp, SetScale};
-use pontoon_core::command;
+use pontoon_core::{State, command};
 use pontoon_model::AppName;
 
 use super::convert;
@@ -16,6 +16,7 @@ use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
 use crate::rest::large_response::json_on_worker;
 use crate::rest::paging::Paging;
 use crate::rest::params::find_app;
+use crate::rest::state_copy::StateCopy;
 use crate::rest::{Api, Cluster};
 
 pub(crate) async fn list(
@@ -62,6 +63,16 @@ pub(crate) async fn destroy(
     Path(name): Path<AppName>,
 ) -> ApiResult<impl IntoResponse> {
     cluster.change(key, command::DestroyApp { name }).await
+}
+
+pub(crate) async fn check_removal(
+    Context(cluster): Context<Cluster>,
+    Path(name): Path<AppName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<()>> {
+    let copy = StateCopy::of(State::clone(&state));
+    cluster.around(&copy).propose(Key::none(), command::DestroyApp { name }).await?;
+    Ok(Json(()))
 }
 
 pub(crate) async fn lock(

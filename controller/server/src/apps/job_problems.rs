@@ -7,7 +7,7 @@ use pontoon_api::problems::Severity::Warning;
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::{State, Work};
 use pontoon_kit::clock::rfc3339;
-use pontoon_model::{App, AppName, Job, JobRun, Timestamp};
+use pontoon_model::{Action, App, AppName, Job, JobRun, Timestamp, advice};
 
 /// A run that has not started after this time counts as missed, although it may still start.
 const PATIENCE: Duration = Duration::from_mins(10);
@@ -41,8 +41,9 @@ fn failed(app: &AppName, job: &str, runs: &[JobRun]) -> Option<Problem> {
 }
 
 fn problem(kind: Kind, app: &AppName, job: &str, what: &str, cause: &str) -> Problem {
-    let problem = Problem::of_app(Warning, kind, app, format!("the job {job} {what}"))
-        .next_step(format!("{cause}; `pontoon cron run {job} --app {app}` runs it now"));
+    let run = job.parse().ok().map(|job| Action::RunJob { app: app.clone(), job });
+    let step = run.map_or_else(|| cause.into(), |run| advice!("{cause}; {} runs it now", run));
+    let problem = Problem::of_app(Warning, kind, app, format!("the job {job} {what}")).next_step(step);
     Problem { subject: format!("{app}/{job}"), ..problem }
 }
 

@@ -14,7 +14,7 @@ use pontoon_core::State;
 use pontoon_core::apps::data_folders;
 use pontoon_core::command::{RenewBaseImage, SetMaintenance};
 use pontoon_kit::next_tick;
-use pontoon_model::{App, AppName, CollectMap, Maintenance, Phase, ServoId, Timestamp};
+use pontoon_model::{Action, App, AppName, CollectMap, Maintenance, Phase, ServoId, Timestamp, advice};
 use pontoon_proto::{BaseImageAge, ReportedUsage};
 
 use crate::leader::{LeaderTask, Term};
@@ -115,9 +115,11 @@ fn blocked(app: &AppName, paths: BTreeSet<String>) -> Problem {
          volumes: {}",
         Vec::from_iter(paths).join(", ")
     );
-    Problem::of_app(Warning, Kind::RenewalBlocked, app, message).next_step(format!(
-        "`pontoon volume adopt --app {app}` moves them into volumes; if they do not matter, run `pontoon restart \
-         --app {app}`"
+    let (adopt, restart) = (Action::Adopt { app: app.clone(), prefer: None }, Action::Restart { app: app.clone() });
+    Problem::of_app(Warning, Kind::RenewalBlocked, app, message).next_step(advice!(
+        "{} moves them into volumes; if they do not matter, run {}",
+        adopt,
+        restart
     ))
 }
 
@@ -139,17 +141,17 @@ pub(crate) fn problem(
         _ => None,
     });
     let stale = format!("its base image on {host} is {} days old, and lacks later security updates", age.days);
+    let restart = Action::Restart { app: app.clone() };
     let (message, step) = match failure {
         Some(reason) => (
             format!("it has failed on a renewed base image, and stays on the previous one: {reason}"),
-            format!("its next deploy gets the renewed one; `pontoon restart --app {app}` tries that now"),
+            advice!("its next deploy gets the renewed one; {} tries that now", restart),
         ),
         None if !age.is_stale() => return None,
-        None if age.is_replaced => (
-            stale,
-            format!("`pontoon restart --app {app}` moves it to the renewed one; see `pontoon maintenance-window show`"),
-        ),
-        None => (stale, format!("{host} has not renewed it; `sudo journalctl -u pontoon-agent` there says why")),
+        None if age.is_replaced => {
+            (stale, advice!("{} moves it to the renewed one; see `pontoon maintenance-window show`", restart))
+        }
+        None => (stale, format!("{host} has not renewed it; `sudo journalctl -u pontoon-agent` there says why").into()),
     };
     Some(Problem::of_app(Warning, Kind::BaseImageStale, app, message).next_step(step))
 }

@@ -7,7 +7,7 @@ use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
 use pontoon_core::state::progress::is_finished_job;
-use pontoon_model::{App, AppName, ProcessName, Servo};
+use pontoon_model::{Action, App, AppName, ProcessName, Servo, advice};
 use pontoon_proto::RequestCounts;
 
 /// Server errors are a problem from this number and this percentage on.
@@ -45,16 +45,22 @@ fn out_of_memory(state: &State, app: &AppName) -> Vec<Problem> {
     let restarted = state.servos_of(app).filter(|servo| servo.desired.is_run() && servo.restarts >= MIN_RESTARTS);
     let killed = restarted.filter_map(|servo| {
         let exit = servo.last_exit.as_ref().filter(|exit| exit.is_out_of_memory())?;
-        Some((&servo.process, (servo.restarts, exit)))
+        Some((&servo.process, (&**servo, exit)))
     });
-    let problem = |(process, (restarts, exit)): (&ProcessName, (u32, _))| {
+    let problem = |(process, (servo, exit)): (&ProcessName, (&Servo, _))| {
+        let (restarts, more) = (servo.restarts, more_memory(state, servo));
         let message = format!("a {process} servo was restarted {restarts} times; the last time, it {exit}");
-        let problem = Problem::of_app(Warning, Kind::ProcessOutOfMemory, app, message).next_step(format!(
-            "give it more with `pontoon scale --memory SIZE --app {app}`, or deploy a version that needs less"
-        ));
+        let problem = Problem::of_app(Warning, Kind::ProcessOutOfMemory, app, message)
+            .next_step(advice!("give it more with {}, or deploy a version that needs less", more));
         Problem { subject: format!("{app}/{process}"), ..problem }
     };
     BTreeMap::from_iter(killed).into_iter().map(problem).collect()
+}
+
+/// Twice what the servo has, for all of its process type.
+pub(crate) fn more_memory(state: &State, Servo { app, process, size, .. }: &Servo) -> Action {
+    let count = state.app(app).map_or(0, |row| row.scale_of(process).count.anywhere);
+    Action::SetMemory { app: app.clone(), process: process.clone(), count, memory: size.memory + size.memory }
 }
 
 /// Process types other than `web` that lack servos. Services have a problem of their own.

@@ -42,6 +42,7 @@ fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api::Build {
         host: build.host.clone(),
         language: build.language,
         runtime: runtimes::label(&build.settings.builder_of(build.language)),
+        cancelled: reason.as_deref() == Some(pontoon_model::Deployment::CANCELLED),
         reason,
         last_lines,
         notes,

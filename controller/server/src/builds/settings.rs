@@ -91,7 +91,7 @@ async fn plan(
     let gone = || {
         ApiError::conflict(format!(
             "no controller that answers has the source of {name}, so nothing was changed. Save the settings for the \
-             next deploy (--stage), and deploy the app again"
+             next deploy, and deploy the app again"
         ))
     };
     let source = source.ok_or_else(gone)?.digest;

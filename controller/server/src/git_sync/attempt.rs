@@ -29,6 +29,14 @@ pub(super) const LONGEST_TEXT: usize = 1_000;
 /// The attempt with the outcome of its build and deployment, if that is news.
 pub(super) fn advanced(state: &State, attempt: &Attempt) -> Option<Attempt> {
     let build = attempt.build.and_then(|id| state.build(id));
+    if let Some(retry) = build.and_then(|build| retry_of(state, attempt, build)) {
+        return Some(Attempt {
+            build: Some(retry.id),
+            outcome: Outcome::Deploying,
+            reported: false,
+            ..attempt.clone()
+        });
+    }
     let outcome = match (&attempt.outcome, build) {
         (Outcome::Deploying, None) if let Some(operation) = attempt.operation => {
             compose::outcome_of(state, operation).unwrap_or_else(|| Outcome::Failed("its deploy was removed".into()))
@@ -50,6 +58,13 @@ pub(super) fn advanced(state: &State, attempt: &Attempt) -> Option<Attempt> {
         notes.extend(release.into_iter().flat_map(|release| data_folders::notes(state, &build.settings, release)));
     }
     Some(Attempt { outcome, notes, reported: false, ..attempt.clone() })
+}
+
+/// A later build of a failed commit, as after a change of variables or settings.
+fn retry_of<'a>(state: &'a State, attempt: &Attempt, failed: &Build) -> Option<&'a Build> {
+    let newest = state.newest_build(&failed.app).filter(|_| matches!(attempt.outcome, Outcome::Failed(_)))?;
+    let is_same = newest.source == failed.source && newest.settings.purpose == failed.settings.purpose;
+    (newest.id > failed.id && is_same).then_some(&**newest)
 }
 
 pub(super) fn outcome_of(state: &State, build: &Build) -> Option<Outcome> {

@@ -18,7 +18,7 @@ use crate::builds::image_updates;
 use crate::data::{backup, replication, volumes};
 use crate::machines::network::Graph;
 use crate::machines::problems::controllers::{self, ThisController};
-use crate::machines::problems::{balancers, drill, hosts, network};
+use crate::machines::problems::{balancers, drill, hosts, network, removal};
 use crate::scaling::pools;
 use crate::{apps, git_sync, traffic};
 
@@ -70,6 +70,7 @@ pub(crate) fn of_cluster(
     if controllers::spare_voters(&reports.controllers).is_some() {
         problems.extend(hosts::disconnected(state, &reports.agents));
         problems.extend(balancers::disconnected(state, &reports.balancers));
+        removal::offer(state, &mut problems);
     }
     problems.extend(network::all(state, &reports.controllers, &reports.network));
     problems.extend(crate::projects::network::problems(state));
@@ -95,7 +96,7 @@ fn explain_migration(state: &State, problems: &mut [Problem]) {
     }
     for problem in problems.iter_mut().filter(|one| matches!(one.kind, HostSuspect | HostLost | BalancerDisconnected)) {
         let step = "make sure that it runs the controllers' version; it may connect only after the migration";
-        problem.next_step = Some(step.into());
+        problem.advise(step);
     }
 }
 

@@ -43,11 +43,20 @@ pub(crate) async fn show(
     // Just after it was cut off, a controller still knows of a leader.
     let is_in_minority = !reports.controllers.is_empty() && spare_voters(&reports.controllers).is_none();
     // On a blocking thread, because it looks at every servo.
-    let mut answer = json_on_worker(move || Json(summary(&api, &times, &caller, &state, &reports))).await?;
+    let summing_up = move || Json(offered_to(&caller, &state, summary(&api, &times, &caller, &state, &reports)));
+    let mut answer = json_on_worker(summing_up).await?;
     if is_in_minority {
         mark_stale(&mut answer);
     }
     Ok(answer)
+}
+
+/// With the actions that the caller may take, and each problem as text.
+fn offered_to(caller: &Caller, state: &State, mut status: Status) -> Status {
+    for Problem { next_step, actions, .. } in &mut status.problem_details {
+        next_step.iter_mut().for_each(|step| caller.restrict(state, actions, step));
+    }
+    Status { problems: status.problem_details.iter().map(Problem::to_string).collect(), ..status }
 }
 
 /// All problems, for alerts and metrics.
@@ -109,6 +118,7 @@ async fn gather(api: &Api, state: &State) -> MachineReports {
     }
 }
 
+/// Without the problems as text, which [`offered_to`] adds.
 fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, reports: &MachineReports) -> Status {
     let members = api.consensus.members();
     let leader = api.leadership.borrow().leader.map(|id| name_of(id, &members));
@@ -167,7 +177,7 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
         servos: count(servos.total),
         feature_level: state.feature_level(),
         base_domain: state.settings().base_domain.clone(),
-        problems: problems.iter().map(Problem::to_string).collect(),
+        problems: Vec::new(),
         problems_since: problems.iter().map(|problem| problem.since).collect(),
         problem_details: problems,
         image_updates: images.filter(|image| image.state == ImageState::Outdated).map(|image| image.app).collect(),

@@ -1,5 +1,6 @@
 //! Tests logs and events.
 
+mod advice;
 mod problems;
 mod webhooks;
 

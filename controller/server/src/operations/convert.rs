@@ -6,6 +6,7 @@ use pontoon_api::operations as api;
 use pontoon_api::states::{OperationKind, OperationState};
 use pontoon_core::operations::{Next, image_update, import, next};
 use pontoon_core::{PlanInput, State};
+use pontoon_model::Advice;
 use pontoon_model::operations::drill::{Drill, Measured};
 use pontoon_model::operations::{Author, ImportSource, Kind, Operation, Step, StepResult, Stop};
 
@@ -24,6 +25,13 @@ pub(super) fn operation(caller: &Caller, state: &State, row: &Operation, waiting
         Author::Token { name, .. } => Some(name.clone()),
         Author::Cluster | Author::Person { .. } => None,
     };
+    let (mut undo, mut actions) = (Vec::new(), Vec::new());
+    for Advice { mut text, actions: own } in super::way_back::of(state, row) {
+        let mut offers = own.into_iter().map(Into::into).collect();
+        caller.restrict(state, &mut offers, &mut text);
+        undo.push(text);
+        actions.append(&mut offers);
+    }
     api::Operation {
         id: row.id,
         kind: kind(row.plan.kind),
@@ -40,7 +48,8 @@ pub(super) fn operation(caller: &Caller, state: &State, row: &Operation, waiting
         error,
         cause,
         warnings: warnings(state, row),
-        undo: super::way_back::of(state, row),
+        undo,
+        actions,
         rehearsal: row.begun.iter().find_map(|begun| match begun.result? {
             StepResult::Rehearsed(rehearsal) => Some(rehearsal),
             _ => None,

@@ -1,51 +1,59 @@
-//! The commands that bring back the data which an operation has replaced.
+//! The actions that bring back the data which an operation has replaced.
 
 use pontoon_core::State;
 use pontoon_core::data::restorable;
-use pontoon_model::AppName;
 use pontoon_model::operations::{Kind, Operation, StepResult};
+use pontoon_model::{Action, Advice, AppName, RestoreTo, advice};
 
-pub(super) fn of(state: &State, operation: &Operation) -> Vec<String> {
+pub(super) fn of(state: &State, operation: &Operation) -> Vec<Advice> {
     let kind = operation.plan.kind;
     operation.taken().filter_map(|(step, begun)| sentence(state, kind, step.app()?, begun.result?)).collect()
 }
 
-fn sentence(state: &State, kind: Kind, app: &AppName, result: StepResult) -> Option<String> {
-    let command = match result {
+fn sentence(state: &State, kind: Kind, app: &AppName, result: StepResult) -> Option<Advice> {
+    let restore = |snapshot, to, time| Action::Restore { app: app.clone(), snapshot, to, time };
+    let undo = match result {
         StepResult::Snapshot(_) | StepResult::SameImage | StepResult::Rehearsed(_) => return None,
         StepResult::Replaced(number) => {
-            state.replaced_volumes(state.data_owner(app), number)?;
+            let time = state.replaced_volumes(state.data_owner(app), number)?.at;
             if kind == Kind::UpgradeService {
-                return Some(format!(
-                    "`pontoon db upgrade {app} --back` returns to the former version, and discards all later writes. \
-                     When you no longer need that, `pontoon volume prune --app {app}` deletes the old files"
+                let (back, prune) =
+                    (restore(number, RestoreTo::FormerVersion, time), Action::Prune { app: app.clone() });
+                return Some(advice!(
+                    "{} returns to the former version, and discards all later writes. When you no longer need that, \
+                     {} deletes the old files",
+                    back,
+                    prune
                 ));
             }
             // The app's release no longer fits that data.
             if kind == Kind::RollBackWithData {
-                let copy = name_of_copy(state, app, number);
-                return Some(format!(
+                let (copy, undo) = (name_of_copy(state, app, number), restore(number, RestoreTo::ReplacedFiles, time));
+                return Some(advice!(
                     "`pontoon db restore {app} {number} --into {copy}` makes a database with all that {app} had \
-                     committed; without --into, {app} itself gets that back"
+                     committed; with {}, {app} itself gets that back",
+                    undo
                 ));
             }
-            format!("pontoon volume restore {number} --app {app}")
+            restore(number, RestoreTo::ReplacedFiles, time)
         }
         StepResult::ReplacedAt(at) => {
-            restorable::copies(state, app)
-                .restorable()
-                .find(|range| range.from <= at && (range.is_open || at <= range.until))?;
-            format!("pontoon db restore {app} --at {}", jiff::Timestamp::from_millisecond(at.0.cast_signed()).ok()?)
+            let copies = restorable::copies(state, app);
+            let covering = copies.restorable().filter(|range| range.from <= at && (range.is_open || at <= range.until));
+            let is_intact = |number| copies.snapshot(number).is_some_and(|snapshot| snapshot.is_intact());
+            let best = covering.map(|range| range.snapshot).max_by_key(|number| (is_intact(*number), *number))?;
+            restore(best, RestoreTo::ReplacedCommits, at)
         }
         StepResult::ReplacedIntoDump => {
             let dump = StepResult::DUMP;
-            return Some(format!(
+            let text = format!(
                 "`pontoon exec --app {app} 'cat {dump}' </dev/null | pontoon db import {app} --replace --yes` brings \
                  back the data that the last import has replaced"
-            ));
+            );
+            return Some(text.into());
         }
     };
-    Some(format!("`{command}` brings back the replaced data"))
+    Some(advice!("{} brings back the replaced data", undo))
 }
 
 /// The advice of an earlier rollback may have taken the usual one.

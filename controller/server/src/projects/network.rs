@@ -5,8 +5,8 @@ use pontoon_api::problems::{Problem, ProblemKind, Severity};
 use pontoon_api::projects::{ProjectChanged, ProjectNetwork};
 use pontoon_core::command::SetProjectNetwork;
 use pontoon_core::{State, level};
-use pontoon_model::ProjectName;
 use pontoon_model::accounts::Role;
+use pontoon_model::{Action, ProjectName, advice};
 
 use crate::apps::membership::with_restarts;
 use crate::rest::Cluster;
@@ -37,19 +37,20 @@ fn problem(state: &State, name: &ProjectName) -> Option<Problem> {
         // It cannot be closed yet, and its apps are those of the cluster's admins until somebody else may change them.
         None if *name == ProjectName::of_other_apps() && state.feature_level() < level::SAFE_DEFAULTS => {
             has_developers().then_some(())?;
-            (String::new(), "`pontoon app move` moves them into a project, whose network is closed".to_owned())
+            (String::new(), "`pontoon app move` moves them into a project, whose network is closed".into())
         }
-        None => (
-            String::new(),
-            format!("`pontoon project network {name} --close` ends that, and --allow keeps what they need"),
-        ),
+        None => {
+            let close = Action::CloseNetwork { project: name.clone() };
+            let allow = format!("`pontoon project network {name} --allow DESTINATION`");
+            (String::new(), advice!("{} ends that, and {allow} keeps what they need", close))
+        }
         Some(_) => {
             let mut hosts = state
                 .apps_in(name)
                 .flat_map(|app| state.servos_of(&app.name))
                 .filter_map(|servo| state.host(&servo.host));
             let host = hosts.find(|host| !host.facts.privileged).filter(|_| has_developers())?;
-            (format!(" on {}", host.name), "run its agent as root, with Docker".to_owned())
+            (format!(" on {}", host.name), "run its agent as root, with Docker".into())
         }
     };
     let message = format!(

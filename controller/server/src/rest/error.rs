@@ -17,14 +17,14 @@ use pontoon_consensus::{ProposeError, ReadError};
 /// `Retry-After` in seconds: an election takes a second, and a full queue is emptied in less.
 const RETRY_AFTER_SECONDS: &str = "1";
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct ApiError(ErrorDetail);
 
 pub(crate) type ApiResult<T> = Result<T, ApiError>;
 
 impl ApiError {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self(ErrorDetail { code, message: message.into(), adopting: None })
+        Self(ErrorDetail { code, message: message.into(), adopting: None, actions: Vec::new() })
     }
 
     /// See [`ErrorDetail::adopting`].
@@ -93,11 +93,22 @@ impl ApiError {
     }
 }
 
+/// One with actions is also an extension of its response, from which [`super::guard`] offers them to the caller.
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let code = self.0.code;
+        if self.0.actions.is_empty() {
+            return Self::respond(self.0);
+        }
+        let without = Self::respond(ErrorDetail { actions: Vec::new(), ..self.0.clone() });
+        (axum::Extension(self), without).into_response()
+    }
+}
+
+impl ApiError {
+    pub(super) fn respond(error: ErrorDetail) -> Response {
+        let code = error.code;
         let status = StatusCode::from_u16(code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let mut answer = (status, Json(ErrorBody { error: self.0 })).into_response();
+        let mut answer = (status, Json(ErrorBody { error })).into_response();
         // For the audit log, which does not read bodies.
         answer.extensions_mut().insert(code);
         if matches!(code, ErrorCode::Unavailable | ErrorCode::Busy) {
@@ -124,7 +135,9 @@ pub(crate) fn code_of(kind: RejectedKind) -> ErrorCode {
 
 impl From<Rejected> for ApiError {
     fn from(rejected: Rejected) -> Self {
-        Self::new(code_of(rejected.kind), rejected.message)
+        let mut error = Self::new(code_of(rejected.kind), rejected.message);
+        error.0.actions = rejected.actions.into_iter().map(Into::into).collect();
+        error
     }
 }
 

@@ -147,6 +147,9 @@ where
                     refusal.into_response()
                 }
             };
+            if let Some(refusal) = answer.extensions_mut().remove() {
+                answer = caller.offer_with(&api.cluster.feed.snapshot(), refusal);
+            }
             if let Some((method, uri)) = change {
                 api.audit.record(ChangeRequest {
                     from: caller.from(),

@@ -17,6 +17,7 @@ pub(crate) mod index_header;
 pub(crate) mod large_response;
 mod levels;
 mod limits;
+mod offers;
 pub(crate) mod operation;
 pub(crate) mod paging;
 pub(crate) mod params;

@@ -5,19 +5,24 @@ use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
 use pontoon_core::traffic::certificates;
 use pontoon_kit::clock;
-use pontoon_model::{DnsTrouble, Timestamp};
+use pontoon_model::{Action, DnsTrouble, Timestamp, advice};
 
 /// `by_dns`: whether the controllers can order certificates for wildcards.
 pub(crate) fn all(state: &State, now: Timestamp, by_dns: bool) -> Vec<Problem> {
     let expiring = certificates::ending_soon(state, now, by_dns);
     let expiring = expiring.iter().map(|(host, certificate)| expiring_certificate(host, certificate.ends, now));
-    let missing = certificates::missing(state, now, by_dns).into_iter().map(missing_certificate);
+    let missing = certificates::missing(state, now, by_dns).into_iter().map(|one| missing_certificate(state, one));
     expiring.chain(missing).chain(state.dns_trouble().map(dns_failover)).chain(delegation(state)).collect()
 }
 
-fn missing_certificate((host, error): (String, String)) -> Problem {
+fn missing_certificate(state: &State, (host, error): (String, String)) -> Problem {
     let message = format!("{host} has no HTTPS, since its certificate cannot be ordered: {error}");
-    Problem::new(Warning, Kind::CertificateMissing, host, message).next_step("fix that, then run `pontoon acme retry`")
+    // If the account has failed instead, there is no order to retry.
+    let step = match state.acme().orders().any(|order| order.host == host && order.trouble.is_some()) {
+        true => advice!("fix that, then run {}", Action::RetryCertificate { host: host.clone() }),
+        false => "correct the settings with `pontoon acme set`; the cluster keeps trying".into(),
+    };
+    Problem::new(Warning, Kind::CertificateMissing, host, message).next_step(step)
 }
 
 fn delegation(state: &State) -> Option<Problem> {

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::offer::Offer;
 use crate::states::FindingCode;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -25,6 +26,23 @@ pub struct Finding {
     pub evidence: String,
     /// What to do about it.
     pub fix: String,
+    /// The changes in `fix` that the caller may make.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<Offer>,
+}
+
+impl FindingCode {
+    /// Only these may offer an action. For each, a test causes it and takes that action.
+    pub const WITH_ACTION: &[Self] = &[
+        Self::WrongAddress,
+        Self::MissingVariable,
+        Self::MissingModule,
+        Self::MissingTable,
+        Self::PageFails,
+        Self::AssetsFail,
+        Self::NoVolume,
+        Self::LowMemory,
+    ];
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

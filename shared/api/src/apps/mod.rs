@@ -6,6 +6,7 @@ pub mod releases;
 pub mod schedule;
 pub mod servos;
 pub mod side_release;
+pub mod staged;
 
 use std::collections::BTreeMap;
 

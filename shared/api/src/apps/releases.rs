@@ -49,6 +49,12 @@ pub struct Deployment {
     /// Whether it is `failed` only because a newer deployment took its place.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub superseded: bool,
+    /// Whether it is `failed` because somebody has cancelled it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cancelled: bool,
+    /// Whether a rollback has started it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rollback: bool,
     /// Whether the cluster has started it, to move the app to a renewed base image or back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub for_base_image: bool,

@@ -149,6 +149,9 @@ pub struct Build {
     /// Whether it is the app's latest deploy, and has failed. Below feature level 7, only for a first deploy.
     #[serde(default)]
     pub can_retry: bool,
+    /// Whether it is `failed` because somebody has cancelled it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cancelled: bool,
     /// If it makes an existing release for hosts of another architecture: which.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub architecture: Option<Architecture>,

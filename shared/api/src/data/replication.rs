@@ -73,6 +73,10 @@ pub struct SetReplicas {
 
 impl SetReplicas {
     pub const STREAMING: Self = Self { replicas: 2, strict: false, failover: None, stream: true };
+
+    pub const fn two(failover: Option<pontoon_model::Failover>) -> Self {
+        Self { replicas: 2, strict: false, failover, stream: false }
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -114,6 +114,11 @@ impl Request {
         self.with_query(&ConsistencyQuery { at_index: Some(index), consistency: None })
     }
 
+    /// For a caller that has not made it, and so does not know the type of its response.
+    pub fn untyped(self) -> Call<Value> {
+        Call::new(self)
+    }
+
     pub fn endpoint(&self) -> Endpoint {
         self.endpoint
     }

@@ -28,6 +28,7 @@ use crate::accounts::{self, sign_in};
 use crate::apps::findings::{Dismissal, Findings};
 use crate::apps::releases::{DataRollback, Deployment, Release, RollBackWithData, Rollback};
 use crate::apps::servos::{RunOneOff, Servo};
+use crate::apps::staged::StagedEnv;
 use crate::apps::{App, ChangeEnv, ChangeLabels, CreateApp, LabelItem, Lock, Protection, SetScale, jobs, side_release};
 use crate::builds::proposal::{AppSetUp, SetUpApp};
 use crate::builds::settings::{AppSettings, ChangeSettings, SettingsChanged};
@@ -65,6 +66,9 @@ generate::endpoints! {
         /// Removes an app with all that belongs to it. Its volumes and snapshots are kept.
         DestroyApp: DELETE "/v1/apps/{app}", AdminApp,
             destroy_app(app: &AppName) => Changed;
+        /// Fails as the removal of the app would fail now. Changes nothing.
+        CheckRemoval: GET "/v1/apps/{app}/removal", AdminApp,
+            check_removal(app: &AppName) => ();
         /// Locks an app or a service, with its volumes and snapshots, against deletion; or removes its own lock.
         LockApp: PUT "/v1/apps/{app}/lock", AdminApp,
             lock_app(app: &AppName), body Lock => Changed;
@@ -77,6 +81,9 @@ generate::endpoints! {
         /// The environment variables, with their values.
         ShowEnv: GET "/v1/apps/{app}/env", OwnApp,
             show_env(app: &AppName) => BTreeMap<String, String>;
+        /// The variables whose values differ from those of the app's servos, with both values.
+        ShowStagedEnv: GET "/v1/apps/{app}/env/staged", OwnApp,
+            show_staged_env(app: &AppName) => StagedEnv;
         /// Sets and removes environment variables. With `stage`, the change takes effect with the next release.
         ChangeEnv: PATCH "/v1/apps/{app}/env", OwnApp,
             change_env(app: &AppName), body ChangeEnv => Changed;

@@ -3,12 +3,13 @@
 use std::fmt;
 
 use pontoon_model::OperationId;
-use pontoon_model::{AppName, HostName, MemoryBytes, SiteName};
+use pontoon_model::{Action, Advice, AppName, Failover, HostName, MemoryBytes, Safeguard, SiteName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::apps::SetScale;
 use crate::data::replication::SetReplicas;
+use crate::offer::Offer;
 use crate::problems::Severity;
 use crate::states::{GapKind, Survival};
 
@@ -98,24 +99,35 @@ pub struct Gap {
     pub message: String,
     /// What closes the gap beforehand, if anything does.
     pub next_step: Option<String>,
+    /// The changes in `next_step` that the caller may make.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<Offer>,
     /// Whether writes could be lost that have been answered.
     #[serde(default)]
     pub loses_writes: bool,
     /// The writes after this time would be lost, in Unix milliseconds; 0 if all would.
     pub loses_writes_since: Option<u64>,
-    /// Set if `pontoon protect` can close it.
+    /// Set if `pontoon protect` can close it. It describes the action `protect`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<Remedy>,
 }
 
 impl Gap {
+    #[must_use]
+    pub fn next_step(self, step: Option<impl Into<Advice>>) -> Self {
+        let (next_step, actions) = step.map(Into::into).map(|step| (step.text, step.actions)).unzip();
+        let actions: Vec<Action> = actions.unwrap_or_default();
+        let remedy = actions.iter().find_map(Remedy::of);
+        Self { next_step, remedy, actions: actions.into_iter().map(Offer::from).collect(), ..self }
+    }
+
     /// Whether it concerns all apps, or host names.
     pub fn is_of_cluster(&self) -> bool {
         !matches!(self.kind, GapKind::Servos | GapKind::Data)
     }
 }
 
-/// One change that closes a gap.
+/// What the action `protect` gives an app, and what that costs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Remedy {
     pub app: AppName,
@@ -129,9 +141,39 @@ pub struct Remedy {
     /// Ask for 2 replicas with `stream` instead of `change`, which has the next best for clients that do not know that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub streams: bool,
-    /// Turn its second copies on instead of `change`, as for `streams`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub turns_on_second_copies: bool,
+}
+
+impl Remedy {
+    /// `None` for other kinds of action.
+    pub fn of(action: &Action) -> Option<Self> {
+        let Action::Protect { app, by, memory, disk } = action.clone() else { return None };
+        let change = match by {
+            Safeguard::SecondServo(count) => RemedyChange::Scale(SetScale { count: Some(count), ..Default::default() }),
+            Safeguard::DefaultStandby | Safeguard::Standby => RemedyChange::Replicas(SetReplicas::two(None)),
+            _ => RemedyChange::Replicas(SetReplicas::two(Some(Failover::Auto))),
+        };
+        Some(Self { app, what: Self::what(by).into(), memory, disk, change, streams: by == Safeguard::ValkeyStandby })
+    }
+
+    pub fn what(by: Safeguard) -> &'static str {
+        match by {
+            Safeguard::SecondServo(_) => "a second servo",
+            Safeguard::DefaultReplica | Safeguard::Replica => {
+                "a replica of its volumes, which takes over by itself with every answered write"
+            }
+            Safeguard::DefaultStandby | Safeguard::Standby => {
+                "a standby, which takes over by itself and loses no commit"
+            }
+            Safeguard::VolumeWithReplica => "a volume for its files, with a replica",
+            Safeguard::AutomaticFailover => "automatic failover to its replica, which has every answered write",
+            Safeguard::ValkeyStandby => "a standby, which takes over by itself and may lack the last second of writes",
+        }
+    }
+
+    /// Whether the app restarts for it.
+    pub fn restarts(by: Safeguard) -> bool {
+        !matches!(by, Safeguard::SecondServo(_) | Safeguard::DefaultStandby)
+    }
 }
 
 /// The body of the request that makes the change.

@@ -6,6 +6,12 @@ pub fn parse(text: &str) -> Result<Domain, String> {
     normalize(text)?.parse().map_err(|error: InvalidDomain| error.to_string())
 }
 
+/// As people read it, if that differs: `bücher.example` for `xn--bcher-kva.example`.
+pub fn readable(domain: &str) -> Option<String> {
+    let (text, outcome) = idna::domain_to_unicode(domain.split('/').next()?);
+    (outcome.is_ok() && !text.is_ascii()).then_some(text)
+}
+
 /// Converts a domain as people type or paste it to the form that DNS and browsers use: removes a URL's scheme, and
 /// makes `xn--bcher-kva.example` of `bücher.example`. The error says what to type instead.
 fn normalize(given: &str) -> Result<String, String> {

@@ -48,6 +48,13 @@ pub struct Deployment {
 }
 
 impl Deployment {
+    /// The stored reason of a deployment or a build that somebody has cancelled.
+    pub const CANCELLED: &str = "it was cancelled";
+
+    pub fn is_cancelled(&self) -> bool {
+        matches!(&self.phase, Phase::Failed { reason, .. } if reason == Self::CANCELLED)
+    }
+
     pub fn is_superseded(&self) -> bool {
         self.superseded_by.is_some()
             || matches!(&self.phase, Phase::Failed { reason, .. } if crate::legacy::says_superseded(reason))

@@ -58,6 +58,17 @@ impl fmt::Display for MemoryBytes {
     }
 }
 
+impl MemoryBytes {
+    /// For what a person has typed as a limit, where a small number without a unit does not mean bytes.
+    pub fn typed(text: &str) -> Result<Self, String> {
+        let (size, text): (Self, _) = (text.parse()?, text.trim());
+        if (1..MIB).contains(&size.0) && text.bytes().all(|sign| sign.is_ascii_digit()) {
+            return Err(format!("{text} has no unit; write {text}M for megabytes, or {text}G for gigabytes"));
+        }
+        Ok(size)
+    }
+}
+
 impl FromStr for MemoryBytes {
     type Err = String;
 

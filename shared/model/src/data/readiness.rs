@@ -6,7 +6,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, Digest, Timestamp, wire};
+use crate::{Action, AppName, Digest, Timestamp, wire};
 
 /// What the latest state in the backup target lists. A rescue finds nothing else there.
 #[wire]
@@ -38,6 +38,9 @@ pub struct RescuePart {
     /// Why it is not stored.
     pub why: Option<String>,
     pub next_step: Option<String>,
+    /// Its problem offers them.
+    #[serde(skip)]
+    pub actions: Vec<Action>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

@@ -39,10 +39,10 @@ pub enum Verb {
         #[arg(long, value_name = "N")]
         servos: Option<u32>,
         /// Maximum total memory of all servos, e.g. 4G
-        #[arg(long)]
+        #[arg(long, value_parser = MemoryBytes::typed)]
         memory: Option<MemoryBytes>,
         /// Maximum disk space of volumes, snapshots and releases, e.g. 50G
-        #[arg(long)]
+        #[arg(long, value_parser = MemoryBytes::typed)]
         disk: Option<MemoryBytes>,
         /// Remove the quota
         #[arg(long, conflicts_with_all = ["apps", "servos", "memory", "disk"])]

@@ -224,10 +224,9 @@ impl<'a> Members<'a> {
         }
         let best = left.max_by_key(|(id, member)| (self.position(member), *id == self.row.term.primary));
         best.map(|(id, _)| id).ok_or_else(|| {
-            Rejected::conflict(format!(
-                "no member of {app} can run; `pontoon db show {app}` says why. If their data is lost, {}",
-                recovery::advice_without_members(self.state, app)
-            ))
+            Rejected::conflict(recovery::advice_without_members(self.state, app).within(|step| {
+                format!("no member of {app} can run; `pontoon db show {app}` says why. If their data is lost, {step}")
+            }))
         })
     }
 

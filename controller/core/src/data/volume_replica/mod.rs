@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, CopiesRow, Failover, Host, HostName, HostState, MemoryBytes, Replica, Servo, Streaming, Takeover,
-    Timestamp, VolumeAction, VolumesRow,
+    Action, AppName, CopiesRow, Failover, Host, HostName, HostState, MemoryBytes, Replica, Servo, Streaming, Takeover,
+    Timestamp, VolumeAction, VolumesRow, advice,
 };
 
 use super::commands::ReplicaStep;
@@ -205,10 +205,10 @@ pub fn due<'a>(state: &'a State, app: &AppName, now: Timestamp) -> Option<&'a Re
 pub fn usable<'a>(state: &'a State, app: &AppName, how: Takeover, now: Timestamp) -> Result<&'a Replica, Rejected> {
     let (Some(replica), Some(row)) = (current(state, app), state.volumes_of(app)) else {
         let step = match state.readable_volumes(app).is_ok() && state.replicated(app).is_none() {
-            true => format!("`pontoon volume move --app {app}` takes them to another host"),
+            true => advice!("{} takes them to another host", Action::MoveVolumes { app: app.clone() }),
             false => recovery::advice(state, app),
         };
-        return Err(Rejected::conflict(format!("{app} has no replica of its volumes; {step}")));
+        return Err(Rejected::conflict(step.within(|step| format!("{app} has no replica of its volumes; {step}"))));
     };
     let refused = |why: String| Err(Rejected::conflict(why));
     let Some(synced_at) = replica.synced_at else {

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use pontoon_model::operations::StepResult;
 use pontoon_model::{
-    AppName, Architecture, CopyKind, Count, Desired, EndedTask, HostName, HostState, LastCopy, Location, ProcessName,
-    RecoveryTarget, Scale, ServiceSettings, Servo, Takeover, Timestamp, Volume, VolumeAction, VolumeTask, VolumesRow,
+    Action, AppName, Architecture, CopyKind, Count, Desired, EndedTask, HostName, HostState, LastCopy, Location,
+    ProcessName, RecoveryTarget, Scale, ServiceSettings, Servo, Takeover, Timestamp, Volume, VolumeAction, VolumeTask,
+    VolumesRow,
 };
 
 use crate::apps::lifecycle::nothing_live;
@@ -247,15 +248,19 @@ impl State {
         self.standby_of(app).cloned().ok_or_else(none)
     }
 
+    pub fn snapshot_action(&self, app: &AppName) -> Action {
+        Action::Snapshot { app: app.clone(), is_database: self.service(app).is_some() }
+    }
+
     pub(crate) fn readable_volumes(&self, app: &AppName) -> Result<&VolumesRow, Rejected> {
         let row = self.volumes_of(app).filter(|row| !row.volumes.is_empty());
         let row = row.ok_or_else(|| Rejected::not_found(format!("{app} has no volumes; see `pontoon volume list`")))?;
         let why = match self.host(&row.host).filter(|host| host.state == HostState::Up) {
             Some(host) if host.facts.privileged => return Ok(row),
-            Some(_) => "whose agent cannot copy them; upgrade it, and run it as root".to_owned(),
-            None => format!("which is down; if it does not return, {}", recovery::advice(self, app)),
+            Some(_) => "whose agent cannot copy them; upgrade it, and run it as root".into(),
+            None => recovery::advice(self, app).within(|step| format!("which is down; if it does not return, {step}")),
         };
-        Err(Rejected::conflict(format!("the volumes of {app} are on {}, {why}", row.host)))
+        Err(Rejected::conflict(why.within(|why| format!("the volumes of {app} are on {}, {why}", row.host))))
     }
 
     fn check_snapshot(

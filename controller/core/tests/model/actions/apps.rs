@@ -6,7 +6,7 @@ use pontoon_core::rules::domains::projects_near;
 use pontoon_model::accounts::{Role, Roles};
 
 use super::*;
-use crate::model::cluster::services;
+use pontoon_simulator::cluster::services;
 
 pub const DOMAINS: [&str; 3] = ["shop.example.com", "shop.example.com/login", "blog.example.net"];
 

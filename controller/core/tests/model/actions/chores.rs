@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use pontoon_core::command::*;
 
 use super::*;
-use crate::model::cluster::open;
+use pontoon_simulator::cluster::open;
 
 static SAMPLES: LazyLock<Vec<Command>> = LazyLock::new(crate::golden::commands);
 

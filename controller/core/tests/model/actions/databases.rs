@@ -8,7 +8,7 @@ use pontoon_core::operations::steps::{self, NewService};
 use pontoon_model::operations::{ImportSource, ServiceUpdate, Step};
 
 use super::*;
-use crate::model::cluster::{person, services};
+use pontoon_simulator::cluster::{person, services};
 
 fn new_name(cluster: &Cluster, dice: &mut Dice) -> Option<AppName> {
     free_name(cluster, dice, &["db", "store", "orders"]).filter(|name| cluster.state.volumes_of(name).is_none())

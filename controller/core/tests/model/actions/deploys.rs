@@ -9,9 +9,9 @@ use pontoon_model::operations::Author;
 use pontoon_core::what_if::success::{self, Prospect};
 
 use super::*;
-use crate::model::cluster::person;
-use crate::model::cluster::programs::{Flaw, Program, number_of, volume};
-use crate::model::oracles::{self, Chosen};
+use pontoon_simulator::cluster::person;
+use pontoon_simulator::cluster::programs::{Flaw, Program, number_of, volume};
+use pontoon_simulator::oracles::{self, Chosen};
 
 /// `shop` is also the name of a project, and of its group.
 const APPS: [&str; 3] = ["web", "api", "shop"];

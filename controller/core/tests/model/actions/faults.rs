@@ -10,9 +10,9 @@ use pontoon_core::operations::steps;
 use pontoon_model::operations::drill::Drill;
 
 use super::*;
-use crate::model::cluster::target::File;
-use crate::model::cluster::{HOSTS, person};
-use crate::model::oracles;
+use pontoon_simulator::cluster::target::File;
+use pontoon_simulator::cluster::{HOSTS, person};
+use pontoon_simulator::oracles;
 
 fn wait(cluster: &mut Cluster, minutes: u64) -> Option<()> {
     cluster.tell(format!("{} h {} min pass", minutes / 60, minutes % 60));

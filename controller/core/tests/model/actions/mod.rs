@@ -1,5 +1,6 @@
 //! What people do, and what goes wrong. An action returns `None` if the state has nothing for it to act on.
 
+mod advice;
 mod apps;
 mod chores;
 mod databases;
@@ -10,6 +11,7 @@ mod targets;
 mod trash;
 mod volumes;
 
+use advice::*;
 use apps::*;
 use chores::*;
 use databases::*;
@@ -17,15 +19,14 @@ use deploys::*;
 use faults::*;
 use pontoon_core::State;
 use pontoon_model::*;
-pub use projects::SHARED_FOLDER;
 use projects::*;
 use targets::*;
 use trash::*;
 use volumes::*;
 
-use super::cluster::Cluster;
 use super::dice::Dice;
 use crate::accounts::name;
+use pontoon_simulator::cluster::Cluster;
 
 #[derive(Clone, Copy)]
 pub struct Action {
@@ -113,6 +114,10 @@ pub const THEMES: &[Theme] = themes! {
     new_app_with_volume create_database snapshot set_backups => set_backups set_backups set_backups set_backups
         end_backups empty_former_target snapshot snapshot restore_snapshot damage_snapshot deploy deploy_compose
         create_database remove_volume remove_app restore prune fail_next_task wait_minutes rescue;
+    // Advice.
+    set_backups create_project new_app_with_volume create_database snapshot => follow_advice follow_advice follow_advice
+        follow_advice lose_host lose_host mend_hosts fail_next_task snapshot use_replica set_volume_replica lock_app
+        lock_project remove_app remove_volume write_file restart wait_minutes;
     // Settings.
     create_project new_app => configure_cluster configure_cluster configure_cluster configure_app configure_app
         configure_project act_as_member rotate_sealing_key remove_app restore restore;

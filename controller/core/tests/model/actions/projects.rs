@@ -7,11 +7,9 @@ use pontoon_core::operations::steps::{self, Clones};
 use pontoon_core::placement::groups::would_be_group;
 
 use super::*;
-use crate::model::cluster::programs::{Flaw, Program, volume};
-use crate::model::cluster::{open, person};
-
-/// The only folder that a compose file gives to two services. Every file with both has it for both.
-pub const SHARED_FOLDER: &str = "/files";
+use pontoon_simulator::cluster::programs::SHARED_FOLDER;
+use pontoon_simulator::cluster::programs::{Flaw, Program, volume};
+use pontoon_simulator::cluster::{open, person};
 
 /// Services with their volumes. From one file to another, the database is renamed or hands its volume over.
 const FILES: [&[(&str, Option<&str>)]; 6] = [
@@ -58,7 +56,7 @@ pub fn move_app(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
     cluster.request(what, AddToProject { project, app, create: false, env, keep })
 }
 
-fn no_change(project: &ProjectName) -> ChangeProject {
+pub fn no_change(project: &ProjectName) -> ChangeProject {
     let (variables, grant, revoke, copies) = Default::default();
     ChangeProject { project: project.clone(), variables, grant, revoke, copies, lock: None }
 }

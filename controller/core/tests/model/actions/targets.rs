@@ -3,7 +3,7 @@
 use pontoon_core::command::*;
 
 use super::*;
-use crate::model::cluster::target::Target;
+use pontoon_simulator::cluster::target::Target;
 
 const URLS: [&str; 2] = ["s3://backups/home", "/mnt/backups"];
 

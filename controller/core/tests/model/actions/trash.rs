@@ -5,8 +5,8 @@ use pontoon_core::command::*;
 use pontoon_core::operations::steps;
 
 use super::*;
-use crate::model::cluster::{person, services};
-use crate::model::oracles;
+use pontoon_simulator::cluster::{person, services};
+use pontoon_simulator::oracles;
 
 fn remove(cluster: &mut Cluster, name: AppName) -> Option<()> {
     cluster.request(format!("app remove {name}"), DestroyApp { name })

@@ -5,8 +5,8 @@ use pontoon_core::data::volume_replica;
 use pontoon_core::operations::steps;
 
 use super::*;
-use crate::model::cluster::person;
-use crate::model::cluster::written::PLACES;
+use pontoon_simulator::cluster::person;
+use pontoon_simulator::cluster::written::PLACES;
 
 pub fn volume_owner(cluster: &Cluster, dice: &mut Dice) -> Option<AppName> {
     dice.named(cluster.state.volumes().map(|row| row.app.clone()))

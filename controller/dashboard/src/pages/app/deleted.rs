@@ -6,18 +6,22 @@ use pontoon_model::Deleted;
 use crate::pages::prelude::*;
 use crate::visit::Subject;
 
-/// Replaces "not found" with the way to the trash, if the visitor sees the app there.
-pub(crate) async fn explain(api: &Api, app: Option<&AppName>, response: Response) -> Response {
-    let is_gone = response.status() == StatusCode::NOT_FOUND && visit::subject() == Subject::Data;
-    let (Some(app), true) = (app, is_gone) else { return response };
+/// The way to the trash, if the visitor sees the app there.
+pub(crate) async fn notice(api: &Api, app: &AppName) -> Option<Markup> {
+    (visit::subject() == Subject::Data).then_some(())?;
     let trash = api.send(call::list_trash()).await.unwrap_or_default();
-    let deletions = trash.iter().filter(|one| one.what == Deleted::App(app.clone()));
-    let Some(until) = deletions.map(|one| one.kept_until).max() else { return response };
-    let page = Page::new(Section::Apps, "In the trash").without_updates().show(html! {
-        div.card {
+    let until = trash.iter().filter(|one| one.what == Deleted::App(app.clone())).map(|one| one.kept_until).max()?;
+    Some(html! {
+        div.card #deleted {
             p { (app) " was deleted. It can be restored until " (text::utc(until)) " UTC." }
             div.actions { a.button href="/trash" { "Open the trash" } }
         }
-    });
-    (StatusCode::NOT_FOUND, page).into_response()
+    })
+}
+
+/// Replaces "not found" with the [`notice`].
+pub(crate) async fn explain(api: &Api, app: Option<&AppName>, response: Response) -> Response {
+    let Some(app) = app.filter(|_| response.status() == StatusCode::NOT_FOUND) else { return response };
+    let Some(notice) = notice(api, app).await else { return response };
+    (StatusCode::NOT_FOUND, Page::new(Section::Apps, "In the trash").without_updates().show(notice)).into_response()
 }

@@ -41,7 +41,11 @@ async fn page(api: &Api, app: AppName) -> Answer<Markup> {
         return Ok(Page::of_app(&app, Tab::Deploy).show(html! { (image_card) (source.show("")) }));
     }
     let status = api.send(call::show_git(&app)).await?;
-    let preview = row.live.map(|_| Field::switch("preview", "As a preview, beside the live release", false));
+    let (data, staged) = try_join!(api.send(call::show_data(&app)), super::staged::notice(api, &app))?;
+    // Only one release at a time can use volumes.
+    let has_volumes = data.volumes.iter().any(|volume| volume.in_use);
+    let preview = row.live.filter(|_| !has_volumes);
+    let preview = preview.map(|_| Field::switch("preview", "As a preview, beside the live release", false));
     let upload = Form::new(Endpoint::StartBuild, Tab::Deploy.of(&app), "Deploy the files")
         .fields(upload_fields())
         .fields(preview)
@@ -52,6 +56,7 @@ async fn page(api: &Api, app: AppName) -> Answer<Markup> {
     let other = Form::new(Endpoint::PromoteFrom, format!("/apps/{app}/deploy/promote"), "Deploy its build");
     let other = other.fields([Field::text("from", "Other app").example("shop-staging").required().wide()]);
     Ok(Page::of_app(&app, Tab::Deploy).busy(git::is_busy(&status)).show(html! {
+        (staged)
         (image_card)
         (git::cards(&app, &status))
         (card("From your computer").show(upload))
@@ -61,7 +66,7 @@ async fn page(api: &Api, app: AppName) -> Answer<Markup> {
 
 pub(crate) fn upload_fields() -> [Field; 2] {
     [
-        Field::folder("files", "Folder").hint("Ignored files are left out, as by `pontoon deploy`."),
+        Field::folder("files", "Folder").hint("What its ignore files name is left out."),
         Field::file("archive", "Or an archive").hint("zip, tar, tar.gz or tar.zst"),
     ]
 }

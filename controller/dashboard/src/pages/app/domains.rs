@@ -89,7 +89,12 @@ fn list(app: &AppName, mut domains: Vec<Domain>) -> Markup {
     list.table(&["Domain", "Certificate", ""], |one| {
         let remove = Form::new(Endpoint::RemoveDomain, format!("/apps/{app}/domains/remove"), "Remove").item(&one.domain);
         html! {
-            th scope="row" { (one.domain) }
+            th.prose scope="row" {
+                (one.domain)
+                @if let Some(name) = pontoon_api::traffic::typed_domain::readable(&one.domain) {
+                    " " span.hint { (name) }
+                }
+            }
             td.prose { (certificate(&one.certificate)) }
             td {
                 div.actions {

@@ -18,14 +18,13 @@ pub(super) async fn show(api: &Api, app: &AppName) -> Answer<Markup> {
             .item(id)
             .hidden("dismissed", dismissed)
     };
-    let settings = ui::offer(Endpoint::StartBuild, Tab::Settings.of(app), "Change settings");
-    Ok(card("Findings").about("What Pontoon has seen while the app ran.").action(settings).show(html! {
+    Ok(card("Findings").about("What Pontoon has seen while the app ran.").show(html! {
         @for finding in &found.findings {
             (ui::notice(Tone::Warning, html! {
                 p.hint { (finding.code) }
                 p { strong { (message(&finding.evidence)) } }
-                p { (message(&finding.fix)) }
-                (button("Dismiss", &finding.id, true))
+                p { (advice(&finding.fix, &finding.actions)) }
+                div.actions { (actions::buttons(&finding.actions)) (button("Dismiss", &finding.id, true)) }
             }))
         }
         @if !found.dismissed.is_empty() {

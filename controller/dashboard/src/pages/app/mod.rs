@@ -17,6 +17,7 @@ mod retry;
 mod scaling;
 pub(crate) mod settings;
 pub(crate) mod setup;
+pub(crate) mod staged;
 pub(crate) mod stored_settings;
 mod terminal;
 mod traffic;
@@ -52,6 +53,7 @@ pub(super) fn routes() -> Routes {
         terminal::routes(),
         traffic::routes(),
         variables::routes(),
+        staged::routes(),
     ]
     .concat()
 }
@@ -70,7 +72,7 @@ async fn show(api: Api) -> Answer<Markup> {
 
 pub(super) fn list(apps: &[App], domains: &[Domain]) -> Markup {
     let advice = match may(Endpoint::CreateApp) {
-        true => "There are no apps yet. Choose New app, or run `pontoon deploy`.",
+        true => "There are no apps yet. Choose New app.",
         false => "You have no apps. To see those of a project, ask one of its admins for a role.",
     };
     let list = List::new("apps", apps, |app| {
@@ -88,7 +90,9 @@ pub(super) fn list(apps: &[App], domains: &[Domain]) -> Markup {
             td { (project_of(app)) }
             td { (or_dash(app.live)) @if let Some(commit) = &app.commit { " " code title=(commit.subject) { (commit.short()) } } }
             td { (time_or(app.released_at, "–")) }
-            td { @if let Some(url) = domains::main_address(app, domains) { (ui::web_link(&url)) } @else { "–" } }
+            td.wraps {
+                @if let Some(url) = domains::main_address(app, domains) { (ui::web_link(&url)) } @else { "–" }
+            }
         }
     })
 }
@@ -116,7 +120,7 @@ fn state(app: &App) -> Markup {
 }
 
 /// What people must know before all servos of an app are replaced.
-async fn restart_effect(api: &Api, app: &AppName) -> Answer<String> {
+pub(super) async fn restart_effect(api: &Api, app: &AppName) -> Answer<String> {
     let (data, usage) = tokio::join!(api.send(call::show_data(app)), api.send(call::show_usage()));
     let has_volumes = data.if_allowed()?.is_some_and(|data| data.volumes.iter().any(|volume| volume.in_use));
     let effect = match has_volumes {

@@ -61,7 +61,7 @@ async fn show(api: &Api, app: &AppName, build: Option<Build>, deployment: Option
     let deploy = Deploy { build, deployment, beside };
     let (tone, outcome) = deploy.outcome();
     let failed_before = row.failed_build.filter(|failed| {
-        let is_later = deploy.deployment.as_ref().is_some_and(|one| one.id.0 > failed.0);
+        let is_later = deploy.deployment.as_ref().is_some_and(|one| one.id.0 > failed.0 && !one.is_rollback);
         is_later && deploy.build.is_none() && tone == Tone::Good && deploy.beside.is_none()
     });
     let outcome = if failed_before.is_some() { "Old code restarted" } else { outcome };
@@ -111,10 +111,15 @@ async fn show(api: &Api, app: &AppName, build: Option<Build>, deployment: Option
 impl Deploy {
     fn outcome(&self) -> (Tone, &'static str) {
         let is_superseded = self.deployment.as_ref().is_some_and(|one| one.superseded);
+        let is_cancelled =
+            self.build.iter().any(|one| one.cancelled) || self.deployment.iter().any(|one| one.cancelled);
+        let is_rollback = self.deployment.iter().any(|one| one.is_rollback);
         match (self.build.as_ref().map(|one| &one.state), self.deployment.as_ref().map(|one| &one.state)) {
             _ if is_superseded => (Tone::Neutral, "Superseded"),
+            _ if is_cancelled => (Tone::Neutral, "Cancelled"),
             (Some(BuildState::Failed), _) | (_, Some(DeploymentState::Failed)) => (Tone::Bad, "Failed"),
             _ if self.beside.is_some() => (Tone::Good, "Preview ready"),
+            (_, Some(DeploymentState::Done)) if is_rollback => (Tone::Good, "Rolled back"),
             (_, Some(DeploymentState::Done)) => (Tone::Good, "Deployed"),
             (_, Some(_)) => (Tone::Busy, "Deploying"),
             // For another architecture, or its deployment is no longer kept.

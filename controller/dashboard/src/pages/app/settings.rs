@@ -50,24 +50,41 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         row.protected,
     )]);
     let other_lock = (row.locked && !row.protected).then_some("A lock in its project already covers it.");
+    let own_lock = (row.protected && !may(Endpoint::LockApp)).then_some("It is locked against deletion.");
+    let databases =
+        joined(services.iter().filter(|one| one.attached.iter().any(|to| to.app == app)).map(|one| &one.name));
+    let databases = if databases.is_empty() { databases } else { format!(" Its databases keep running: {databases}.") };
     let effect = format!(
-        "This stops {}{}. It stays in the trash for 48 hours. Its volumes and snapshots are kept.",
+        "This stops {}{}. It stays in the trash for 48 hours. Its volumes and snapshots are kept.{databases}",
         counted(row.ready, "servo"),
         if service.is_none() { format!(", and {} will no longer answer", joined(&row.domains)) } else { String::new() },
     );
+    let destroy = match obstacle_to_removal(&api, &app).await? {
+        Some(why) => card("Destroy").show(ui::refusal_with(Tone::Neutral, &why.message, &why.actions)),
+        None => card("Destroy").about("Deletes the app.").action(destroy.ask(effect)).show(""),
+    };
+    let staged = super::staged::notice(&api, &app).await?;
     let stored = if service.is_none() {
         super::stored_settings::draw(&api, &row).await?
     } else {
         html! {}
     };
     Ok(Page::of_app(&app, Tab::Settings).show(html! {
+        (staged)
         (stored)
         (label_card(Form::new(Endpoint::ChangeLabels, format!("/apps/{app}/labels"), "Change labels"), &row.labels))
         (card("Limits").about("What its developers and its autoscaling may use in all. Empty: no limit.").show(limit))
         (card("Project").about(&format!("It belongs to {}.", super::project_of(&row))).action(project.dialog("The members of its present project lose their access.")).show(""))
-        (card("Lock").show(html! { (notices(Tone::Warning, other_lock)) (lock) }))
-        (card("Destroy").about("Deletes the app.").action(destroy.ask(effect)).show(""))
+        (card("Lock").show(html! { (notices(Tone::Warning, other_lock.or(own_lock))) (lock) }))
+        (destroy)
     }))
+}
+
+async fn obstacle_to_removal(api: &Api, app: &AppName) -> Answer<Option<Failure>> {
+    match api.send(call::check_removal(app)).await.if_allowed() {
+        Err(refusal) if refusal.status.is_client_error() => Ok(Some(refusal)),
+        checked => checked.map(|_| None),
+    }
 }
 
 /// For what cannot be undone; [`check_name`] reads it.
@@ -103,7 +120,7 @@ async fn change_labels(form: Submitted, Path(app): Path<AppName>) -> Answer<Done
 }
 
 async fn set_limits(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    form.send(call::set_limits(&app, &AppLimits { servos: form.number("servos")?, memory: form.optional("memory")? }))
+    form.send(call::set_limits(&app, &AppLimits { servos: form.number("servos")?, memory: form.size("memory")? }))
         .await?;
     done(Tab::Settings.of(&app), "Saved the limits")
 }

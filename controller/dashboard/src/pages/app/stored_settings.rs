@@ -37,6 +37,13 @@ pub(crate) fn fields(stored: &StoredSettings, used: &Used) -> Vec<Field> {
             Some(Setting { value, origin: SettingOrigin::Manifest }) => {
                 format!("`pontoon.toml` sets this to `{value}`, and wins over this field.")
             }
+            Some(Setting { value, .. }) if stored.get(&key).is_some_and(|own| own != value) => {
+                format!("Staged for the next deploy. The last one has used `{value}`.")
+            }
+            Some(Setting { value, origin: SettingOrigin::Stored }) if !stored.contains_key(&key) => {
+                format!("Removed for the next deploy. The last one has used `{value}`.")
+            }
+            None if stored.contains_key(&key) && !used.is_empty() => format!("Staged for the next deploy. {about}"),
             Some(Setting { value, origin }) => format!("{about} Last used: `{value}` ({origin})."),
             None => about.to_owned(),
         });
@@ -123,7 +130,7 @@ pub(super) async fn draw(api: &Api, app: &pontoon_api::App) -> Answer<Markup> {
     let choices = match (app.failed_build, app.live) {
         (Some(_), Some(_)) => vec![retry, ("live", "Deploy the old code, which still serves"), later],
         (Some(_), None) => vec![retry, later],
-        (None, _) => vec![("latest", "Deploy the latest code"), later],
+        (None, _) => vec![("latest", "Deploy the live code again"), later],
     };
     let form = Form::new(Endpoint::ChangeSettings, format!("/apps/{}/settings/stored", app.name), "Save the settings");
     let form = add_to(form, &settings).fields([Field::select("deploy", "After saving", choices).wide()]);
@@ -133,6 +140,11 @@ pub(super) async fn draw(api: &Api, app: &pontoon_api::App) -> Answer<Markup> {
 async fn save(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     visit::require(Endpoint::ChangeSettings)?;
     let change = change(&form, &app, form.choice("deploy")?).await?.unwrap_or_default();
+    let removed = joined(change.unset.iter().filter(|key| matches!(key, SettingKey::Volume(_))));
+    if !removed.is_empty() {
+        let warning = format!("The app will run without {removed}. The files stay, and Data lists them as not in use.");
+        form.confirm(notices(Tone::Warning, [warning]))?;
+    }
     let changed = form.send(call::change_settings(&app, &change)).await?;
     match changed.build {
         Some(build) => done(format!("/apps/{app}/builds/{}", build.id.0), ""),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use pontoon_api::ChangeEnv;
+use pontoon_api::apps::staged::StagedEnv;
 use pontoon_kit::dotenv;
 
 use crate::pages::prelude::*;
@@ -14,7 +15,12 @@ pub(super) fn routes() -> Routes {
 type Variables = BTreeMap<String, String>;
 
 async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
-    let (variables, row) = try_join!(api.send(call::show_env(&app)), api.send(call::show_app(&app)))?;
+    let (variables, staged, row) = try_join!(
+        api.send(call::show_env(&app)),
+        api.send(call::show_staged_env(&app)),
+        api.send(call::show_app(&app))
+    )?;
+    let staged_card = super::staged::draw(&api, &app, &staged).await?;
     let first_deploy = if row.live.is_none() {
         super::progress::latest(&api, &app).await
     } else {
@@ -24,16 +30,22 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
     let form = form.fields([Field::switch("stage", "Do not restart now; use them with the next deploy", false)]);
     Ok(Page::of_app(&app, Tab::Variables).show(html! {
         (first_deploy)
-        div.columns { (card("Variables").show(list(&variables))) (card("Change variables").about("Nothing changes until you have reviewed it.").show(form)) }
+        (staged_card)
+        div.columns {
+            (card("Variables").show(list(&variables, &staged)))
+            (card("Change variables").about("Nothing changes until you have reviewed it.").show(form))
+        }
     }))
 }
 
-pub(crate) fn list(variables: &Variables) -> Markup {
+pub(crate) fn list(variables: &Variables, staged: &StagedEnv) -> Markup {
     List::new("variables", variables, |(name, _)| name.to_string()).or(Icon::Key, "There are no variables yet.").table(
         &["Name", "Value", ""],
         |(name, value)| {
             html! {
-                th scope="row" { code { (name) } }
+                th scope="row" {
+                    code { (name) } @if staged.0.contains_key(*name) { " " (badge(Tone::Warning, "staged")) }
+                }
                 td { (folded(name, value)) }
                 td {
                     div.actions.scripted {
@@ -47,7 +59,7 @@ pub(crate) fn list(variables: &Variables) -> Markup {
 }
 
 /// Somebody may be looking over the shoulder.
-fn folded(name: &str, value: &str) -> Markup {
+pub(super) fn folded(name: &str, value: &str) -> Markup {
     html! { details { summary { "Show" span.hidden { " " (name) } } pre { (value) } } }
 }
 
@@ -67,11 +79,11 @@ pub(super) fn of_app(form: &Submitted) -> Answer<(Variables, Option<&'static str
     Ok((set, note))
 }
 
-/// The changes of an [`editor`], once its sender has reviewed them.
+/// The changes of an [`editor`], once its sender has reviewed them with the `staged` ones that go live too.
 pub(crate) fn reviewed(
     form: &Submitted,
     set: Variables,
-    now: &Variables,
+    (now, staged): (&Variables, &StagedEnv),
     effect: &str,
 ) -> Answer<(Variables, Vec<String>)> {
     let unset: Vec<String> = form.words("remove")?;
@@ -83,14 +95,23 @@ pub(crate) fn reviewed(
         let why = if set.contains_key(name) { "is also set above" } else { "does not exist" };
         return Err(Failure::of_field("remove", format!("The variable {name} {why}.")));
     }
-    let changed = set.iter().map(|(name, value)| (name, Some(value))).chain(unset.iter().map(|name| (name, None)));
+    let earlier = staged.0.iter().map(|(name, value)| (name, value.staged.as_ref()));
+    let typed = set.iter().map(|(name, value)| (name, Some(value))).chain(unset.iter().map(|name| (name, None)));
+    let before = |name: &String| staged.0.get(name).map_or(now.get(name), |value| value.live.as_ref());
+    let is_typed = |name: &String| set.contains_key(name) || unset.contains(name);
+    let mut changes = BTreeMap::from_iter(earlier.chain(typed));
+    changes.retain(|name, new| before(name) != *new);
     let rows = html! {
-        @for (name, new) in changed.filter(|(name, new)| now.get(*name) != *new) {
+        @for (name, new) in changes {
+            @let change = if new.is_none() { "removed" } else if before(name).is_some() { "changed" } else { "added" };
             tr {
                 th scope="row" { code { (name) } }
-                td { (badge(Tone::Neutral, if new.is_none() { "removed" } else if now.contains_key(name) { "changed" } else { "added" })) }
-                td { @if let Some(old) = now.get(name) { (folded(name, old)) } }
-                td { @if let Some(new) = new { pre { (new) } } }
+                td {
+                    (badge(Tone::Neutral, change))
+                    @if !is_typed(name) { " " (badge(Tone::Warning, "staged earlier")) }
+                }
+                td { @if let Some(old) = before(name) { (folded(name, old)) } }
+                td { @if let Some(new) = new { @if is_typed(name) { pre { (new) } } @else { (folded(name, new)) } } }
             }
         }
     };
@@ -112,8 +133,12 @@ async fn change(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
         true => "They take effect with the next deploy.".to_owned(),
         false => super::restart_effect(&form.api, &app).await?,
     };
+    let staged = if stage { StagedEnv::default() } else { form.send(call::show_staged_env(&app)).await? };
     let (set, note) = of_app(&form)?;
-    let (set, unset) = reviewed(&form, set, &now, &format!("{} {effect}", note.unwrap_or_default()))?;
+    if set.is_empty() && form.text("remove").is_none() {
+        return Err(Failure::of_field("env", "This would change nothing. Enter a variable with a new value."));
+    }
+    let (set, unset) = reviewed(&form, set, (&now, &staged), &format!("{} {effect}", note.unwrap_or_default()))?;
     let changed = form.send(call::change_env(&app, &ChangeEnv { set, unset, stage })).await.about("env")?;
     watch(changed, &app, Tab::Variables.of(&app), "Saved the variables for the next deploy")
 }

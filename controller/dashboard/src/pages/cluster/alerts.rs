@@ -29,7 +29,7 @@ async fn show(api: Api) -> Answer<Markup> {
     let list = list.table(&["Name", "Sent to", "Events", "State", ""], |one| {
         html! {
             th scope="row" { (one.name) }
-            td { (one.url) }
+            td.wraps { (one.url) }
             td.prose { @if one.events.is_empty() { "all" } @else { (joined(&one.events)) } @if let Some(app) = &one.app { " of " (app) } }
             td.prose {
                 @if let Some(error) = &one.error { (badge(Tone::Bad, "failing")) p.error { (message(error)) } }
@@ -47,7 +47,8 @@ async fn show(api: Api) -> Answer<Markup> {
     let form = Form::new(Endpoint::PutWebhook, "/alerts", "Add the alert")
         .fields([Field::text("name", "Name").example("ops").required(), Field::text("url", "URL").hint(url).main()]);
     let form = form.more(Webhook::EVENTS.map(|event| Field::switch(&format!("event.{event}"), label(event), true)));
-    let form = form.more([Field::text("app", "Only for this app").hint("It then hears only of builds and deploys.")]);
+    let form = form.more([Field::text("app", "Only for this app")
+        .hint("It then hears only of the builds, deploys and problems of that app.")]);
     Ok(Page::of(Section::Alerts)
         .about("Problems, lost hosts and deploys, by chat or e-mail.")
         .show(html! { div.card { (list) } (card("New alert").show(form)) }))

@@ -1,9 +1,6 @@
 //! What a failure of a site or host would do, and who reaches whom.
 
-use pontoon_api::SetScale;
-use pontoon_api::data::protection::SetSecondCopies;
-use pontoon_api::data::replication::SetReplicas;
-use pontoon_api::observability::outages::{Gap, Outage, RemedyChange};
+use pontoon_api::observability::outages::{Gap, Outage};
 use pontoon_api::states::{GapKind, Survival};
 use pontoon_model::{HostName, SiteName};
 
@@ -12,7 +9,7 @@ use crate::pages::app::overview::servo_list;
 use crate::pages::prelude::*;
 
 pub(super) fn routes() -> Routes {
-    vec![("/sites/{site}", get(site)), ("/network", get(network)), ("/apps/{app}/protect", post(protect))]
+    vec![("/sites/{site}", get(site)), ("/network", get(network))]
 }
 
 pub(crate) const SURVIVES: &str = "only requests in flight are lost.";
@@ -42,7 +39,7 @@ pub(crate) fn caveats(checked: Option<&Checked>, most: usize) -> Markup {
         div.hint {
             p { "The effects of a failure were last worked out " (time(*at)) "." }
             @for why in found.unchecked.iter().take(most) { p { "Not checked: " (message(why)) } }
-            @if found.unchecked.len() > most { p { code { "pontoon status --sites" } " lists " (found.unchecked.len() - most) " more." } }
+            @if found.unchecked.len() > most { p { (found.unchecked.len() - most) " more are not shown." } }
         }
     }
 }
@@ -55,7 +52,7 @@ pub(super) fn draw(outage: &Outage) -> Markup {
                 div {
                     p { (message(&gap.message)) }
                     @if let Some(at) = gap.loses_writes_since.filter(|at| *at > 0) { p.hint { "Its newest copy elsewhere was made " (time(at)) "." } }
-                    @if let Some(step) = &gap.next_step { p.hint { (message(step)) } }
+                    @if let Some(step) = &gap.next_step { p.hint { (advice(step, &gap.actions)) } }
                 }
                 @if gap.next_step.is_some() { (remedy(gap)) }
             }
@@ -67,22 +64,8 @@ pub(super) fn draw(outage: &Outage) -> Markup {
 }
 
 fn remedy(gap: &Gap) -> Markup {
-    if let Some(remedy) = &gap.remedy {
-        let form =
-            |endpoint| Form::new(endpoint, format!("/apps/{}/protect", remedy.app), "Protect").subject(&remedy.app);
-        return match &remedy.change {
-            RemedyChange::Scale(scale) => {
-                form(Endpoint::SetScale).hidden("servos", scale.count.unwrap_or_default()).dialog(format!("{remedy}."))
-            }
-            RemedyChange::Replicas(wanted) if remedy.turns_on_second_copies => {
-                let restart = if wanted.failover.is_some() { " It restarts once." } else { "" };
-                form(Endpoint::SetAppSecondCopies).hidden("second_copies", true).dialog(format!("{remedy}.{restart}"))
-            }
-            RemedyChange::Replicas(wanted) => form(Endpoint::SetReplicas)
-                .hidden("stream", remedy.streams)
-                .hidden("failover", if wanted.failover.is_some() && !remedy.streams { "auto" } else { "" })
-                .dialog(format!("{remedy}. It restarts once.")),
-        };
+    if !gap.actions.is_empty() {
+        return html! { div.actions { (actions::buttons(&gap.actions)) } };
     }
     match (&gap.kind, gap.subject.parse()) {
         (GapKind::Data, Ok(app)) => ui::offer(Endpoint::SetReplicas, Tab::Data.of(&app), "Open its data"),
@@ -92,23 +75,6 @@ fn remedy(gap: &Gap) -> Markup {
         }
         _ => html! {},
     }
-}
-
-async fn protect(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    if let Some(count) = form.number("servos")? {
-        form.send(call::set_scale(&app, &SetScale { count: Some(count), ..SetScale::default() })).await?;
-        return done(Tab::Scaling.of(&app), "The second servo is starting");
-    }
-    if form.is_on("second_copies") {
-        form.send(call::set_app_second_copies(&app, &SetSecondCopies { enabled: true })).await?;
-        return done("/", "The copy has begun");
-    }
-    form.send(call::set_replicas(
-        &app,
-        &SetReplicas { replicas: 2, strict: false, failover: form.choice("failover")?, stream: form.is_on("stream") },
-    ))
-    .await?;
-    done(Tab::Data.of(&app), "The copy has begun")
 }
 
 async fn site(api: Api, Path(site): Path<SiteName>) -> Answer<Markup> {

@@ -11,9 +11,10 @@ mod volumes;
 
 use pontoon_api::data::services::Service;
 use pontoon_api::problems::ProblemKind;
+use pontoon_api::query::AppQuery;
 use pontoon_model::VolumeAction;
 
-use super::app::progress;
+use super::app::{deleted, progress, staged};
 use super::home::problems;
 use super::operations;
 use crate::pages::prelude::*;
@@ -115,20 +116,25 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         .filter(|problem| problem.app.as_ref().is_some_and(|of| [&app, &data.app].contains(&of)));
     let is_lost = problems.clone().any(|problem| problem.kind == ProblemKind::VolumeHostLost);
     let (latest, links) = (progress::latest(&api, &app).await, links::draw(&api, &app, &services).await?);
-    let running = operations::running_for(&api, &app).await?;
+    let operations = api.send(call::list_operations(&AppQuery { app: Some(app.clone()) })).await?;
+    let (running, deleted) = (operations::running(&operations), deleted::notice(&api, &app).await);
+    let staged = staged::notice(&api, &app).await?;
     let is_changing = own
         .is_some_and(|own| own.state.tone() == Tone::Busy || own.replication.as_ref().is_some_and(|all| !all.settled));
     Ok(Page::of_app(&app, Tab::Data).busy(data.task.is_some() || is_changing || running.is_some()).show(html! {
+        @if let Some(deleted) = &deleted { (deleted) }
         @if is_lost && primary.is_none() && data.task.as_ref().is_none_or(|task| task.action == VolumeAction::Snapshot) {
             (recovery::draw(&data, own, standby, &hosts))
         }
         (problems::draw(problems))
         @if let Some(running) = &running { (running) }
         (volumes::task(&data))
+        (operations::undo_card(&operations))
         (latest)
         @if let Some(own) = own { (service::draw(own, primary, &data)) }
+        (staged)
         (links)
-        (restore::draw(&data, own, &hosts, is_lost))
+        (restore::draw(&data, own, &hosts, is_lost, deleted.is_some()))
         @if let Some(own) = own { (transfer::dumps(own)) }
         (volumes::draw(&data, &hosts, own.is_some(), is_lost))
     }))

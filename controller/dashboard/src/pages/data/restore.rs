@@ -35,7 +35,13 @@ pub(super) fn downgrade(data: &AppData, number: u32) -> String {
     data.downgrade(data, number).map(|downgrade| format!(" This {downgrade}.")).unwrap_or_default()
 }
 
-pub(super) fn draw(data: &AppData, service: Option<&Service>, hosts: &[pontoon_api::Host], is_lost: bool) -> Markup {
+pub(super) fn draw(
+    data: &AppData,
+    service: Option<&Service>,
+    hosts: &[pontoon_api::Host],
+    is_lost: bool,
+    is_deleted: bool,
+) -> Markup {
     let (app, effect) = (&data.app, effect(service));
     let list =
         List::new("snapshots", data.snapshots.iter().rev(), |one| format!("{} {}", one.number, text::utc(one.at.0)));
@@ -55,13 +61,20 @@ pub(super) fn draw(data: &AppData, service: Option<&Service>, hosts: &[pontoon_a
                 } @else {
                     div.actions {
                         @if one.added.is_some() { (ui::offer(Endpoint::ListSnapshotFiles, format!("/apps/{app}/data/files?snapshot={}", one.number), "Files")) }
-                        (restore.ask(format!("{app} goes back to {} UTC. {effect}{}", text::utc(one.at.0), downgrade(data, one.number))))
+                        @if !is_deleted {
+                            (restore.ask(format!(
+                                "{app} goes back to {} UTC. {effect}{}",
+                                text::utc(one.at.0),
+                                downgrade(data, one.number),
+                            )))
+                        }
                     }
                 }
             }
         }
     });
-    let can_take = !data.volumes.is_empty() && !is_lost && service.is_none_or(|service| !service.replaced);
+    let can_take =
+        !data.volumes.is_empty() && !is_lost && !is_deleted && service.is_none_or(|service| !service.replaced);
     let take = html! { @if can_take { (action(Endpoint::StartVolumeTask, app, "snapshot", "Take a snapshot")) } };
     html! {
         @if let Some(service) = service.filter(|_| !data.restorable.is_empty()) { (timeline(data, service)) }

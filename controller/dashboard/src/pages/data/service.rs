@@ -135,10 +135,14 @@ fn actions(service: &Service, primary: Option<&Service>, data: &AppData) -> Mark
 
 fn upgrade_form(name: &AppName, present: PostgresVersion) -> Markup {
     let later = PostgresVersion::offered().filter(|version| *version > present);
-    let fields =
-        [Field::one_of("version", "Version", later), Field::switch("check", "Only rehearse it on a copy", true)];
+    let version = Field::one_of("version", "Version", later);
+    let form = |verb| action(Endpoint::UpgradeService, name, "upgrade", verb).fields([version.clone()]);
+    let rehearsal = format!("It has PostgreSQL {present}. A copy is upgraded and discarded, while it keeps running.");
     let effect = format!("It has PostgreSQL {present}. An upgrade pauses it briefly, and keeps the former files.");
-    action(Endpoint::UpgradeService, name, "upgrade", "Upgrade").subject(name).fields(fields).dialog(effect)
+    html! {
+        (form("Rehearse an upgrade").hidden("check", true).dialog(rehearsal))
+        (form("Upgrade").subject(name).dialog(effect))
+    }
 }
 
 fn extension_form(name: &AppName) -> Markup {

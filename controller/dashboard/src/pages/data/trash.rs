@@ -18,7 +18,7 @@ async fn show(api: Api) -> Answer<Markup> {
         let restore = form(Endpoint::Undelete, "/trash/restore", "Restore");
         let code = Field::text("code", "Code of your authenticator app").required();
         html! {
-            th scope="row" { (one.what) }
+            th scope="row" { (one.what) " " span.hint { (one.id) } }
             td { (or_dash(one.project.as_ref())) }
             td { (time(one.deleted_at)) }
             td { @if let Some(user) = &one.user { (user) } @else { "a token" } }

@@ -174,21 +174,22 @@ fn replica(replica: &Replica, failover: &Markup) -> Markup {
 }
 
 fn leftovers(data: &AppData) -> Markup {
-    let restore = |number: u32| {
+    let restore = |number: u32, since: String| {
         let form = action(Endpoint::StartVolumeTask, &data.app, "restore", "Bring back").hidden("item", number);
-        form.ask(format!(
+        form.subject(format!("the files of {since} UTC")).ask(format!(
             "The app restarts on these files, and on those set aside with them. Its current ones are set aside.{}",
             super::restore::downgrade(data, number)
         ))
     };
     let list = List::new("unused files", &data.leftovers, |one| one.location.path.clone());
-    let list = list.table(&["Folder", "Location", "Why", "Deleted", ""], |one| {
+    let list = list.table(&["Folder", "Location", "Why", "Set aside (UTC)", "Deleted", ""], |one| {
         html! {
             th.prose scope="row" { (one.location.path) }
             td { (one.location.place) }
             td.prose { (one.why) }
+            td { (text::utc(one.since.0)) }
             td { (time_or(one.delete_at.map(|at| at.0), "only on request")) }
-            td { @if let Some(saved) = &one.saved_as { (restore(saved.number)) } }
+            td { @if let Some(saved) = &one.saved_as { (restore(saved.number, text::utc(one.since.0))) } }
         }
     });
     card("Unused files")

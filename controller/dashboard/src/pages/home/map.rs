@@ -215,10 +215,17 @@ fn affected(outage: &Outage) -> String {
         (false, true) => (1, "lasting trouble for"),
         (false, false) => (0, "a short or partial effect on"),
     };
-    let worst @ (_, effect) = outage.gaps.iter().map(effect_of).max().unwrap_or_default();
-    let gaps = Vec::from_iter(outage.gaps.iter().filter(|gap| effect_of(gap) == worst));
-    let subjects =
-        BTreeSet::from_iter(gaps.iter().map(|gap| if gap.subject == "cluster" { "the cluster" } else { &gap.subject }));
-    let more = subjects.len().checked_sub(MOST_GAPS).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
-    format!("{effect} {}{}.", joined(subjects.iter().take(MOST_GAPS)), more.unwrap_or_default())
+    // A short effect is not worth naming beside a worse one.
+    let least = outage.gaps.iter().map(|gap| effect_of(gap).0).max().unwrap_or_default().min(1);
+    let mut by_effect = BTreeMap::<_, BTreeSet<&str>>::new();
+    for gap in outage.gaps.iter().filter(|gap| effect_of(gap).0 >= least) {
+        let subject = if gap.subject == "cluster" { "the cluster" } else { &gap.subject };
+        by_effect.entry(effect_of(gap)).or_default().insert(subject);
+    }
+    let clause = |((_, effect), subjects): (&(u8, &str), &BTreeSet<&str>)| {
+        let more = subjects.len().checked_sub(MOST_GAPS).filter(|more| *more > 0);
+        let more = more.map(|more| format!(" and {more} more")).unwrap_or_default();
+        format!("{effect} {}{more}", joined(subjects.iter().take(MOST_GAPS)))
+    };
+    format!("{}.", Vec::from_iter(by_effect.iter().rev().map(clause)).join("; "))
 }

@@ -1,4 +1,4 @@
-//! Problems, each with the way to the page that solves it.
+//! Problems, each with the buttons of its actions, and the way to the page that has more.
 
 use pontoon_api::problems::{Problem, ProblemKind};
 
@@ -14,16 +14,19 @@ pub(crate) fn draw<'a>(problems: impl IntoIterator<Item = &'a Problem>) -> Marku
                 (problem.severity.badge())
                 div {
                     p { (message(&problem.message)) }
-                    p.hint { @if let Some(step) = &problem.next_step { (message(step)) " · " } "began " (time(problem.since)) }
+                    p.hint {
+                        @if let Some(step) = &problem.next_step { (advice(step, &problem.actions)) " · " }
+                        "began " (time(problem.since))
+                    }
                 }
-                (remedy(cause.unwrap_or(problem)))
+                div.actions { (actions::buttons(&problem.actions)) (page_for(cause.unwrap_or(problem))) }
             }
         }
     };
     card("Problems").show(List::new("problems", problems.iter().copied(), ToString::to_string).items("rows", row))
 }
 
-fn remedy(problem: &Problem) -> Markup {
+fn page_for(problem: &Problem) -> Markup {
     use ProblemKind::*;
     let of_app = |tab: Tab, text| html! { @if let Some(app) = &problem.app { (ui::offer(Endpoint::ListApps, tab.of(app), text)) } };
     match problem.kind {
@@ -67,7 +70,7 @@ fn remedy(problem: &Problem) -> Markup {
             ui::offer(Endpoint::ShowBackups, "/backups", "Open the backups")
         }
         CertificateExpiring => ui::offer(Endpoint::RetryOrders, "/https", "Renew it"),
-        CertificateMissing => ui::offer(Endpoint::RetryOrders, "/https", "Order it again"),
+        CertificateMissing => ui::offer(Endpoint::RetryOrders, "/https", "Open HTTPS"),
         LogDrainFailing => ui::offer(Endpoint::ListLogDrains, "/log-drains", "Check the drain"),
         WebhookFailing => ui::offer(Endpoint::ListWebhooks, "/alerts", "Check the alert"),
         PoolProviderFailing | PoolCannotProvision => ui::offer(Endpoint::ListPools, "/pools", "Open the pool"),

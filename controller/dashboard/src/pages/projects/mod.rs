@@ -35,7 +35,10 @@ async fn list(api: Api) -> Answer<Markup> {
         .or(Icon::Folder, "There are no projects yet.");
     let list = list.table(&["Project", "Apps", "Servos", "Memory", "Last compose deploy"], |project| {
         html! {
-            th scope="row" { a href=(page_of(&project.name)) { (project.name) } }
+            th scope="row" {
+                a href=(page_of(&project.name)) { (project.name) }
+                @if project.locked { " " (badge(Tone::Neutral, "locked")) }
+            }
             td { (project.used.apps) }
             td { (project.used.servos) }
             td { (MemoryBytes(project.used.memory)) }

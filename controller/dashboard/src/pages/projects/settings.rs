@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use pontoon_api::apps::Lock;
+use pontoon_api::apps::staged::StagedEnv;
 use pontoon_api::projects::{ChangeProject, CloneProject, Project, ProjectChanged, ProjectNetwork};
 use pontoon_api::query::DestroyProjectQuery;
 use pontoon_model::Destination;
@@ -65,6 +66,9 @@ pub(super) async fn draw(
     // The services of a compose file go with it; other apps do not.
     let others = services.iter().filter(|one| one.image.is_none() && one.name == one.app.as_str()).count();
     let destroy = match others {
+        _ if *locked => {
+            html! { @if may(Endpoint::DestroyProject) { span.hint { "To destroy it, first remove its lock." } } }
+        }
         0 => destroy.ask(format!(
             "This stops and deletes {}, and removes its members. Snapshots are kept.",
             counted(used.apps, "app")
@@ -75,11 +79,17 @@ pub(super) async fn draw(
     };
     Ok(html! {
         div.columns {
-            @if let Some(values) = &values { (card("Variables").about("For its apps and its compose file.").action(editor).show(variables::list(values))) }
+            @if let Some(values) = &values {
+                (card("Variables").about("For its apps and its compose file.").action(editor)
+                    .show(variables::list(values, &StagedEnv::default())))
+            }
             (card("Quota").action(limits.dialog("Empty: no limit. It does not stop what already runs, but apps without a memory limit restart with one.")).show(usage))
         }
         (network_card(name, network.as_ref()))
-        (card("Lock").show(lock))
+        (card("Lock").show(html! {
+            (notices(Tone::Neutral, locked.then_some("It is locked against deletion.")))
+            (lock)
+        }))
         (card("Clone or destroy").action(copy.dialog("Copies its members, variables, apps and databases, as for staging.")).action(destroy).show(""))
     })
 }
@@ -143,7 +153,7 @@ async fn change_variables(form: Submitted, Path(project): Path<ProjectName>) -> 
     let (set, unset) = variables::reviewed(
         &form,
         form.variables("env")?,
-        &now,
+        (&now, &StagedEnv::default()),
         "Its apps restart. A compose file gets them with its next deploy.",
     )?;
     let changed = form
@@ -166,8 +176,8 @@ async fn set_quota(form: Submitted, Path(project): Path<ProjectName>) -> Answer<
     let quota = Quota {
         apps: form.number("apps")?,
         servos: form.number("servos")?,
-        memory: form.optional("memory")?,
-        disk: form.optional("disk")?,
+        memory: form.size("memory")?,
+        disk: form.size("disk")?,
     };
     restarts(&project, "Saved the quota", &form.send(call::set_quota(&project, &quota)).await?, &page_of(&project))
 }

@@ -23,7 +23,7 @@ async fn show(api: Api) -> Answer<Markup> {
         }
     });
     let page = Page::of(Section::Activity)
-        .about(format!("The latest {} changes. `pontoon audit --since 30d` shows older ones.", Audit::MOST));
+        .about(format!("The latest {} changes. `$ pontoon audit --since 30d` shows older ones.", Audit::MOST));
     Ok(page.show(html! { (notices(Tone::Warning, &audit.missing)) div.card { (list) } }))
 }
 

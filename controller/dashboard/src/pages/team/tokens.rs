@@ -17,8 +17,8 @@ async fn show(api: Api) -> Answer<Markup> {
         let revoke = Form::new(Endpoint::RevokeToken, "/tokens/revoke", "Revoke").hidden("item", token.id).subject(&token.name);
         html! {
             th.prose scope="row" { (token.name) span.hint { @if let Some(user) = &token.user { " of " (user) } @if token.id == own.id { " (this session)" } } }
-            td { (joined(&token.scopes)) }
-            td { (time_or(token.expires_at, "never")) }
+            td.wraps { (joined(&token.scopes)) }
+            td { (time_or(token.expires_at, "never")) @if token.expired { " " (badge(Tone::Bad, "expired")) } }
             td { (time_or(token.last_used_at, "–")) }
             td { div.actions { (revoke.ask("Every program and browser that uses it is refused from now on.")) } }
         }

@@ -28,10 +28,14 @@ impl Deed {
         {
             *text = deletion.what.to_string();
         }
-        if let Some(text) = facts.path.get_mut("token")
-            && let Some(token) = text.parse().ok().and_then(|id| state.api_token(id))
-        {
-            *text = format!("{} ({})", token.id, token.name);
+        if let Some(text) = facts.path.get_mut("token") {
+            *text = match text.parse().ok().and_then(|id| state.api_token(id)) {
+                Some(token) if let (Some(_), Some(owner)) = (&token.session, &token.owner) => {
+                    format!("session {} of {owner}", token.id)
+                }
+                Some(token) => format!("token {} ({})", token.id, token.name),
+                None => format!("token {text}"),
+            };
         }
         facts.fields = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).collect();
         Some(Self { endpoint, phrase: phrases::of(endpoint)?, facts })

@@ -154,7 +154,7 @@ pub(super) fn of(endpoint: Endpoint) -> Option<&'static str> {
         RemoveWebhook => "remove the webhook {webhook}",
         TestWebhook => "test the webhook {webhook}",
         CreateToken => "create [the API token \"{.name}\"|an API token][ with the scope {.scopes}]",
-        RevokeToken => "revoke the token {token}",
+        RevokeToken => "revoke the {token}",
         CreateJoinToken => "create a join token[ for the role {.role}]",
         RevokeJoinToken => "revoke the join token {id}",
         RevokeMachine => "revoke the {role} {name}",
@@ -177,7 +177,10 @@ pub(super) fn of(endpoint: Endpoint) -> Option<&'static str> {
              |change the role of] {user}"
         }
         RemoveUser => "remove the account of {user}",
-        ChangeSignIn => "change the rules for signing in[ ({.})]",
+        ChangeSignIn => {
+            "change the rules for signing in[, require single sign-on: {.require_sso}][, require a second factor: \
+             {.require_totp}][, allow only {.allow_from}][, roles of the groups {.groups}]"
+        }
         ConnectProvider => "connect an identity provider",
         DisconnectProvider => "disconnect the identity provider",
         SetDashboard => "set the dashboard's address[ to {.address}]",

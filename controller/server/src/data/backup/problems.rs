@@ -8,7 +8,7 @@ use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
 use pontoon_core::data::readiness::{self, WrittenPaths};
 use pontoon_model::operations::Kind as OperationKind;
-use pontoon_model::{App, BackupsRow, RescuePart, RescuePartKind, Timestamp};
+use pontoon_model::{Action, Advice, App, BackupsRow, RescuePart, RescuePartKind, Timestamp, advice};
 
 use super::writers::name_of_writer;
 use super::{Target, probe};
@@ -62,14 +62,15 @@ fn of_part(part: &RescuePart) -> Option<Problem> {
         Some(app) => Problem::of_app(Critical, kind, app, format!("{what}: {why}")),
         None => Problem::new(Critical, kind, Problem::CLUSTER, format!("{what}: {why}")),
     };
-    Some(Problem { next_step: part.next_step.clone(), ..problem })
+    let Some(text) = part.next_step.clone() else { return Some(problem) };
+    Some(problem.next_step(Advice { text, actions: part.actions.clone() }))
 }
 
 /// Replaces the advice for apps while a rescue brings them back.
 pub(crate) fn explain_rescue(state: &State, problems: &mut [Problem]) {
     let Some(rescue) = state.running_operations().find(|one| one.plan.kind == OperationKind::Rescue) else { return };
     for problem in problems.iter_mut().filter(|problem| problem.severity == Critical) {
-        problem.next_step = Some(format!("wait for the rescue; `pontoon operation watch {}` follows it", rescue.id));
+        problem.advise(format!("wait for the rescue; `pontoon operation watch {}` follows it", rescue.id));
     }
 }
 
@@ -96,7 +97,7 @@ fn unusable(row: &BackupsRow) -> Option<Problem> {
         (None, None) => return None,
     };
     let problem = Problem::new(severity, Kind::BackupTargetUnusable, Problem::CLUSTER, what);
-    Some(problem.next_step("`pontoon backup check` checks it again"))
+    Some(problem.next_step(advice!("{} checks it again", Action::CheckBackups)))
 }
 
 fn second_writer(state: &State, row: &BackupsRow) -> Option<Problem> {
@@ -118,10 +119,11 @@ fn second_writer(state: &State, row: &BackupsRow) -> Option<Problem> {
 fn missing_backup(row: &BackupsRow) -> Option<Problem> {
     let what = format!("the backup target has lost {}", row.check.findings.missing_backup.as_ref()?);
     let problem = Problem::new(Warning, Kind::BackupMissing, Problem::CLUSTER, what);
-    Some(problem.next_step(
+    Some(problem.next_step(advice!(
         "find out why: a drive may not be mounted, or an intruder may have deleted it (docs/cluster/rescue.md). \
-         `pontoon backup list` shows what is left, and `pontoon backup check` clears this",
-    ))
+         `pontoon backup list` shows what is left, and {} clears this",
+        Action::CheckBackups
+    )))
 }
 
 fn not_taken_over(state: &State, row: &BackupsRow) -> Option<Problem> {

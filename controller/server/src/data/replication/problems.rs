@@ -8,7 +8,7 @@ use pontoon_api::states::{MemberRole, MemberState, ServiceState};
 use pontoon_core::State;
 use pontoon_core::data::protection::turns;
 use pontoon_core::data::replication::{Members, Survives, is_home};
-use pontoon_model::{AppName, Engine, HostState, Layout, Stage};
+use pontoon_model::{Action, Advice, AppName, Engine, HostState, Layout, Stage, advice};
 
 use super::describe;
 use crate::data::services;
@@ -44,22 +44,35 @@ fn unwell(members: Members<'_>) -> Vec<String> {
 fn not_serving(members: Members<'_>) -> Option<Problem> {
     let app = &members.row.app;
     (!members.is_serving() && !members.is_adopting()).then(|| {
-        let problem = Problem::of_app(Critical, Kind::ServiceNotReady, app, format!("no primary is serving: {}", unwell(members).join(", ")));
-        let is_isolated = members.row.primary().and_then(|primary| members.state_of(primary)) == Some(&pontoon_model::MemberState::Isolated);
+        let problem = Problem::of_app(
+            Critical,
+            Kind::ServiceNotReady,
+            app,
+            format!("no primary is serving: {}", unwell(members).join(", ")),
+        );
+        let is_isolated = members.row.primary().and_then(|primary| members.state_of(primary))
+            == Some(&pontoon_model::MemberState::Isolated);
         let awaited = Vec::from_iter(members.waits_for().into_iter().map(|member| member.host.as_str()));
-        problem.next_step(match members.survivor() {
+        let force = |member| {
+            let host = members.row.members[&member].host.clone();
+            Action::ForceFailover { app: app.clone(), member, host }
+        };
+        let awaited = awaited.join(" and ");
+        problem.next_step(match members.survivor().map(force) {
             _ if is_isolated && members.row.layout == Layout::StrictTwo => {
-                format!("in strict mode, commits wait for the standby; `pontoon db replicas {app} 2` lets them go on with one copy")
+                let way = format!("`pontoon db replicas {app} 2` lets them go on with one copy");
+                format!("in strict mode, commits wait for the standby; {way}").into()
             }
-            Ok(_) if !awaited.is_empty() => format!(
-                "it waits for the member on {}, which may have newer data. If that does not return, \
-                 `pontoon db failover {app} --force` goes on without it",
-                awaited.join(" and ")
+            Ok(force) if !awaited.is_empty() => advice!(
+                "it waits for the member on {awaited}, which may have newer data. If that does not return, {} goes on \
+                 without it",
+                force
             ),
-            Ok(_) => format!(
-                "it waits for another member, so as to lose no commit. If none returns, `pontoon db failover {app} --force` goes on without them"
+            Ok(force) => advice!(
+                "it waits for another member, so as to lose no commit. If none returns, {} goes on without them",
+                force
             ),
-            Err(rejected) => rejected.message,
+            Err(rejected) => Advice::from(rejected),
         })
     })
 }

@@ -13,7 +13,9 @@ pub(crate) fn end_of_life(app: &AppName, version: PostgresVersion, now: Timestam
     let end = version.end_of_life().filter(|end| now.plus(HALF_A_YEAR) >= *end)?;
     let message = format!("PostgreSQL {version} gets no security fixes after {:.10}", clock::rfc3339(end.0 / 1000));
     let step = match PostgresVersion::NEWEST {
-        newest if newest > version => format!("rehearse `pontoon db upgrade {app} --version {newest}` with --check"),
+        newest if newest > version => {
+            format!("rehearse an upgrade with `pontoon db upgrade {app} --version {newest} --check`")
+        }
         _ => "upgrade Pontoon, which then offers later versions".to_owned(),
     };
     Some(Problem::of_app(Severity::Warning, ProblemKind::VersionEndOfLife, app, message).next_step(step))

@@ -9,8 +9,8 @@ use pontoon_core::State;
 use pontoon_core::data::{protection, recovery, restorable, volume_replica, volumes};
 use pontoon_kit::clock;
 use pontoon_model::{
-    App, AppName, Failover, HostState, Leftover, Loss, Place, Replica, SavedAs, Takeover, Timestamp, VolumeAction,
-    VolumeSnapshot, VolumesRow,
+    Action, Advice, App, AppName, Failover, HostState, Leftover, Loss, Place, Replica, RestoreTo, SavedAs, Takeover,
+    Timestamp, VolumeAction, VolumeSnapshot, VolumesRow, advice,
 };
 
 use crate::data::services;
@@ -64,12 +64,14 @@ fn host_lost(state: &State, row: &App, volumes: &VolumesRow) -> Option<Problem> 
         true => Some(", which was in sync".to_owned()),
         false => Some(format!(", of {}", clock::rfc3339(copy.time()?.0 / 1000))),
     });
-    let next = format!("{}{}", recovery::advice(state, app), which.unwrap_or_default());
+    let next = recovery::advice(state, app).and(which.unwrap_or_default());
     let problem =
         Problem::of_app(Critical, Kind::VolumeHostLost, app, format!("its volumes are on {host}, which is lost"));
     Some(problem.next_step(match state.volume_task(app).map(|task| &task.action) {
-        Some(action @ (VolumeAction::UseReplica { .. } | VolumeAction::Restore { .. })) => format!("it is {action}"),
-        _ => format!("if the host does not return, {next}"),
+        Some(action @ (VolumeAction::UseReplica { .. } | VolumeAction::Restore { .. })) => {
+            format!("it is {action}").into()
+        }
+        _ => next.within(|next| format!("if the host does not return, {next}")),
     }))
 }
 
@@ -87,7 +89,7 @@ fn blocks_drain(state: &State, VolumesRow { app, host, volumes }: &VolumesRow) -
     Some(match state.checked_action(app, &action) {
         Err(rejected) => problem(&rejected.message),
         Ok(_) => problem(last_failure(state, app, &action)?)
-            .next_step(format!("`pontoon volume move --app {app}` retries now")),
+            .next_step(advice!("{} retries now", Action::MoveVolumes { app: app.clone() })),
     })
 }
 
@@ -98,7 +100,7 @@ fn last_failure<'a>(state: &'a State, app: &AppName, action: &VolumeAction) -> O
 fn snapshot_failed(state: &State, app: &AppName) -> Option<Problem> {
     let why = last_failure(state, app, &VolumeAction::Snapshot)?;
     let problem = Problem::of_app(Warning, Kind::SnapshotFailed, app, format!("its last snapshot failed: {why}"));
-    Some(problem.next_step(format!("`pontoon volume snapshot --app {app}` retries now")))
+    Some(problem.next_step(advice!("{} retries now", state.snapshot_action(app))))
 }
 
 /// Until enough newer ones are intact.
@@ -139,10 +141,10 @@ pub(crate) fn snapshot_missing(state: &State, app: &AppName) -> Option<Problem> 
     };
     let severity = if snapshots.last() == Some(newest) { Critical } else { Warning };
     let check = match newest.location.place {
-        Place::Storage(_) => "run `pontoon backup check`",
-        Place::Host(_) => "restart its agent",
+        Place::Storage(_) => advice!("run {}", Action::CheckBackups),
+        Place::Host(_) => "restart its agent".into(),
     };
-    let step = format!("check that its drive is mounted and that nothing else deletes there, then {check}");
+    let step = Advice::from("check that its drive is mounted and that nothing else deletes there, then ").and(check);
     Some(Problem::of_app(severity, Kind::SnapshotMissing, app, what).next_step(step))
 }
 
@@ -200,13 +202,14 @@ fn writes_lost(leftovers: &[Leftover], app: &AppName) -> Option<Problem> {
         (from, one.since, &one.location.place) == (other_from, other.since, &other.location.place)
     });
     let message = format!("it may lack what it wrote {}", Vec::from_iter(failovers.map(describe)).join(", and "));
-    let mut step = format!(
-        "those folders are in the agent's data folder: fetch what you need with `scp`, and then run \
-         `pontoon volume prune --app {app}`"
+    let mut step = advice!(
+        "those folders are in the agent's data folder: fetch what you need with `scp`, and then run {}",
+        Action::Prune { app: app.clone() }
     );
-    if let Some(SavedAs { number, .. }) = &newest.saved_as {
-        step +=
-            &format!(". To go on with the newest of them instead, run `pontoon volume restore {number} --app {app}`");
+    if let Some(SavedAs { number, .. }) = newest.saved_as {
+        let restore =
+            Action::Restore { app: app.clone(), snapshot: number, to: RestoreTo::Snapshot, time: newest.since };
+        step = step.and(advice!(". To go on with the newest of them instead, run {}", restore));
     }
     Some(Problem::of_app(Warning, Kind::WritesLost, app, message).next_step(step))
 }

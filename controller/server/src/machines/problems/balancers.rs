@@ -12,8 +12,6 @@ pub(crate) fn disconnected(state: &State, connected: &BTreeSet<String>) -> impl 
         let message = format!(
             "balancer {name} in {site} is not connected to any controller: if it is running, it uses its last known routes"
         );
-        Problem::new(Warning, Kind::BalancerDisconnected, name, message).next_step(format!(
-            "start it, or check its log. If its machine is gone for good, run `pontoon machine remove {name} --no-ssh`"
-        ))
+        Problem::new(Warning, Kind::BalancerDisconnected, name, message).next_step("start it, or check its log")
     })
 }

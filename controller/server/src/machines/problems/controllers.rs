@@ -123,7 +123,9 @@ fn down(row: &Controller, rows: &[Controller]) -> Problem {
     };
     let role = if row.role == ControllerRole::Leader { " (the last known leader)" } else { "" };
     let message = format!("controller {}{role} is not responding: {consequence}", row.name);
-    Problem::new(severity, Kind::ControllerDown, &row.name, message).next_step(how_to_fix(row, rows))
+    // With a quorum, `removal` adds the other way.
+    let step = if spare_voters(rows).is_some() { "start it".to_owned() } else { how_to_fix(row, rows) };
+    Problem::new(severity, Kind::ControllerDown, &row.name, message).next_step(step)
 }
 
 fn disk_low(row: &Controller, rows: &[Controller]) -> Option<Problem> {
@@ -230,8 +232,7 @@ pub(crate) mod tests {
         let [one] = &problems(|rows| rows[2].reachable = false)[..] else { panic!("one problem") };
         assert_eq!(
             one.to_string(),
-            "controller c is not responding: if one more voter fails, the cluster loses its quorum; start it, or `pontoon \
-             machine remove c --no-ssh` if its machine is gone for good"
+            "controller c is not responding: if one more voter fails, the cluster loses its quorum; start it"
         );
         let two = problems(|rows| rows.iter_mut().skip(1).for_each(|row| row.reachable = false));
         assert_eq!(

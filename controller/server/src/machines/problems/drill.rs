@@ -16,8 +16,7 @@ pub(crate) fn explain(state: &State, problems: &mut [Problem]) {
     let isolated = machines_of(state, site);
     for problem in problems {
         if OF_SILENCE.contains(&problem.kind) && isolated.contains(problem.subject.as_str()) {
-            problem.next_step =
-                Some(format!("a drill isolates {site} on purpose; `pontoon operation cancel {id}` ends it"));
+            problem.advise(format!("a drill isolates {site} on purpose; `pontoon operation cancel {id}` ends it"));
         }
     }
 }

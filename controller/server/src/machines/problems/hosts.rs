@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind, Severity};
 use pontoon_core::State;
-use pontoon_model::{Host, HostName, HostState, Timestamp};
+use pontoon_model::{Action, Host, HostName, HostState, Timestamp, advice};
 
 const CHECK_AGENT: &str = "check its network and `systemctl status pontoon-agent` there";
 
@@ -56,7 +56,7 @@ fn all_drained(state: &State) -> Option<Problem> {
             Problem::CLUSTER,
             "every host is drained or lost, so nothing can be deployed or restarted",
         )
-        .next_step(format!("run `pontoon host undrain {}`", drained.name))
+        .next_step(advice!("run {}", Action::UndrainHost { host: drained.name.clone() }))
     })
 }
 

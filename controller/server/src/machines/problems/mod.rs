@@ -5,3 +5,4 @@ pub(crate) mod controllers;
 pub(crate) mod drill;
 pub(crate) mod hosts;
 pub(crate) mod network;
+pub(crate) mod removal;

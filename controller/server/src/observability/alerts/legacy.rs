@@ -46,7 +46,7 @@ pub(super) fn read(stored: &str) -> Option<Alert> {
     let (kind, subject) = TEXTS.iter().find_map(|(pattern, kind)| Some((*kind, subject(pattern, text)?)))?;
     let message = text.split(';').next().unwrap_or(text).to_owned();
     // The severity is not known. The highest prevents a second alert.
-    Some(Alert { at: Timestamp(at.parse().ok()?), kind, subject, severity: Severity::Critical, message })
+    Some(Alert { at: Timestamp(at.parse().ok()?), kind, subject, severity: Severity::Critical, message, app: None })
 }
 
 fn subject(pattern: &str, text: &str) -> Option<String> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pontoon_api::problems::{Problem, ProblemKind, Severity};
+use pontoon_core::{State, level};
 use pontoon_model::{Notice, Webhook};
 use tokio::time::{Instant, sleep};
 
@@ -44,7 +45,9 @@ impl Alerts {
                 tracker = Tracker::default();
                 continue;
             };
-            for announce in tracker.due(&problems, &row.told, self.api.cluster.feed.now(), Instant::now()) {
+            let names_apps = self.api.cluster.feed.look(State::feature_level) >= level::ACTIONS;
+            for mut announce in tracker.due(&problems, &row.told, self.api.cluster.feed.now(), Instant::now()) {
+                announce.app = announce.app.filter(|_| names_apps);
                 if let Err(error) = self.api.cluster.proposer.propose(announce.into()).await {
                     tracing::debug!(%error, "cannot record an alert; trying again");
                 }

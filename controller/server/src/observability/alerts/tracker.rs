@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use pontoon_api::problems::{Problem, ProblemKind, Severity};
 use pontoon_core::command::Announce;
-use pontoon_model::{CollectMap, Timestamp, Webhook};
+use pontoon_model::{AppName, CollectMap, Timestamp, Webhook};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::Instant;
@@ -30,6 +30,8 @@ pub(super) struct Alert {
     pub(super) subject: String,
     pub(super) severity: Severity,
     pub(super) message: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) app: Option<AppName>,
 }
 
 impl Alert {
@@ -105,15 +107,15 @@ impl Tracker {
 }
 
 fn opening(problem: &Problem, at: Timestamp) -> Announce {
-    let Problem { kind, subject, severity, message, .. } = problem.clone();
+    let Problem { kind, subject, severity, message, app, .. } = problem.clone();
     let details = details(kind, &subject, severity);
-    let key = format!("alert/{}", json!(Alert { at, kind, subject, severity, message }));
-    Announce { key, event: Webhook::PROBLEM.to_owned(), text: problem.to_string(), details }
+    let key = format!("alert/{}", json!(Alert { at, kind, subject, severity, message, app: app.clone() }));
+    Announce { key, event: Webhook::PROBLEM.to_owned(), text: problem.to_string(), details, app }
 }
 
 fn resolving(key: String, alert: &Alert) -> Announce {
     let (text, details) = (format!("resolved: {}", alert.message), details(alert.kind, &alert.subject, alert.severity));
-    Announce { key, event: Webhook::SOLVED.to_owned(), text, details }
+    Announce { key, event: Webhook::SOLVED.to_owned(), text, details, app: alert.app.clone() }
 }
 
 /// Lets a receiver route an alert, and pair it with its resolution.
@@ -158,6 +160,14 @@ mod tests {
             }
             sent
         }
+    }
+
+    #[test]
+    fn an_alert_and_its_resolution_name_the_app_of_the_problem() {
+        let shop = "shop".parse().unwrap();
+        let opened = opening(&Problem::of_app(Critical, AppServosMissing, &shop, "it is down"), Timestamp(1));
+        let (key, alert) = open_alerts(&[(opened.key, Timestamp(1))].into()).pop_first().unwrap();
+        assert_eq!([opened.app, resolving(key, &alert).app], [Some(shop.clone()), Some(shop)]);
     }
 
     fn of_pi1(kind: ProblemKind, message: &str) -> Problem {

@@ -6,8 +6,7 @@ use futures_util::future::join_all;
 use pontoon_api::apps::findings::Finding;
 use pontoon_api::states::FindingCode as Code;
 use pontoon_core::State;
-use pontoon_kit::shell::quoted;
-use pontoon_model::{App, AppName, ProcessName};
+use pontoon_model::{Action, Advice, App, AppName, ProcessName, SettingKey, advice};
 use pontoon_proto::observed::DATABASE_PORTS;
 
 use super::{Case, files, finding};
@@ -80,7 +79,7 @@ fn empty(case: &Case<'_>, attached: &Attached<'_>) -> Option<Finding> {
     if unused_for(case, attached).is_some() {
         evidence += ", and the app has not connected to it yet";
     }
-    Some(finding(Code::DatabaseEmpty, attached.service.as_str(), evidence, how_to_migrate(case)))
+    Some(finding(Code::DatabaseEmpty, attached.service.as_str(), evidence, how_to_migrate(case).text))
 }
 
 fn how_to_use(Attached { service, variable, .. }: &Attached<'_>) -> String {
@@ -92,14 +91,14 @@ fn how_to_create(case: &Case<'_>, kind: &str) -> String {
 }
 
 /// For a variable that attaching a database sets.
-pub(super) fn how_to_get(case: &Case<'_>, variable: &str) -> Option<String> {
+pub(super) fn how_to_get(case: &Case<'_>, variable: &str) -> Option<Advice> {
     let kinds = [("DATABASE_URL", "postgres"), ("REDIS_URL", "valkey"), ("MONGODB_URI", "mongodb")];
     let (_, kind) = kinds.into_iter().find(|(name, _)| *name == variable)?;
-    Some(format!(
-        "{}, or set the variable with {}",
-        how_to_create(case, kind),
-        case.command(&format!("env set {variable}=URL"))
-    ))
+    let (app, variable) = (&case.app.name, variable.to_owned());
+    let name = format!("{app}-{kind}").parse().ok().filter(|name| case.state.app(name).is_none())?;
+    let set = Action::SetVariable { app: app.clone(), name: variable.clone(), value: None };
+    let create = Action::CreateDatabase { app: app.clone(), name, engine: kind.to_owned(), variable };
+    Some(advice!("Create the database with {}, or set the variable with {}", create, set))
 }
 
 pub(super) fn on_localhost(case: &Case<'_>, port: u16) -> Option<Finding> {
@@ -116,13 +115,13 @@ pub(super) fn on_localhost(case: &Case<'_>, port: u16) -> Option<Finding> {
 }
 
 /// Migrations do not help an app that uses another database.
-pub(super) fn how_to_migrate(case: &Case<'_>) -> String {
+pub(super) fn how_to_migrate(case: &Case<'_>) -> Advice {
     let may_be_unused = |one: &&Attached<'_>| {
         let is_sql = case.state.service(one.service).is_some_and(|service| service.variable == "DATABASE_URL");
         is_sql && (case.app.live.is_none() || unused_for(case, one).is_some())
     };
     let first = case.attached.iter().find(may_be_unused).map(|one| format!("{}. ", how_to_use(one)));
-    first.unwrap_or_default() + &how_to_run_migrations(case)
+    Advice::from(first.unwrap_or_default()).and(how_to_run_migrations(case))
 }
 
 /// Of the newest release, which may not have gone live.
@@ -131,11 +130,11 @@ fn has_release_command(case: &Case<'_>) -> bool {
     newest.is_some_and(|release| release.processes.contains_key(&ProcessName::release()))
 }
 
-fn how_to_run_migrations(case: &Case<'_>) -> String {
+fn how_to_run_migrations(case: &Case<'_>) -> Advice {
     let known = case.all_observed().find_map(|observed| observed.migrate_command.as_deref());
     let mut places = case.all_observed().flat_map(|observed| &observed.written);
     let volume = places.find(|place| place.database.is_some()).map(|place| files::how_to_keep(case, place));
-    let release = case.command(&format!("settings set release={}", quoted(known.unwrap_or("COMMAND"))));
+    let release = case.set(SettingKey::Release, known);
     // A command such as `init-db` may drop the tables first, so it must not run with each release.
     let once = format!("create them with the app's own command: `pontoon exec --app {} -- COMMAND`", case.app.name);
     // `exec` runs the live code, which lacks the migrations of a newer release.
@@ -144,37 +143,37 @@ fn how_to_run_migrations(case: &Case<'_>) -> String {
     match (volume, known, case.attached.first()) {
         (Some(volume), Some(_), _) => {
             let migrate =
-                if has_release_command(case) { "deploy again".to_owned() } else { format!("add one: {release}") };
-            format!(
-                "A release command creates tables, but those in a file last only in a volume. {volume}. Then {migrate}"
-            )
+                if has_release_command(case) { "deploy again".into() } else { advice!("add one: {}", release) };
+            let why = Advice::from("A release command creates tables, but those in a file last only in a volume. ");
+            why.and(volume).and(". Then ").and(migrate)
         }
-        (Some(volume), None, _) => format!("Tables in a file last only in a volume. {volume}. Then {once}"),
+        (Some(volume), None, _) => {
+            volume.within(|volume| format!("Tables in a file last only in a volume. {volume}. Then {once}"))
+        }
         (None, _, Some(_)) if has_release_command(case) => {
             let settings = case.command("settings list");
-            format!(
+            Advice::from(format!(
                 "The app has a release command, which {settings} shows. Make sure that it runs the migrations, \
                  add any that are missing, and deploy again"
-            )
+            ))
         }
-        (None, _, None) if has_release_command(case) => {
-            let set = case.command("settings set volume.data=/app/FOLDER");
-            format!(
-                "The release command runs in a container of its own, so a SQLite file keeps its tables only in a \
-                 volume. Make the file's folder one, with {set}. For a database server, check that the command migrates"
-            )
-        }
-        (None, Some(_), _) => format!("Run the app's migrations before each release: {release}"),
-        (None, None, Some(Attached { service, .. })) => {
-            format!(
-                "Run the app's migrations with {release}, or load its schema with `pontoon db connect {service} <FILE`"
-            )
-        }
-        (None, None, None) if is_held_back => format!("Run the app's migrations before each release: {release}"),
-        (None, None, None) if case.app.live.is_some() => format!("To get its tables, {once}"),
-        (None, None, None) => {
-            let start = case.command("settings set start='MIGRATE && START'");
-            format!("Run the app's migrations first. For a SQLite file, that is {start}; for a server, {release}")
-        }
+        (None, _, None) if has_release_command(case) => advice!(
+            "The release command runs in a container of its own, so a SQLite file keeps its tables only in a volume. \
+             Make the file's folder one, with {}. For a database server, check that the command migrates",
+            case.add_volume(None)
+        ),
+        (None, Some(_), _) => advice!("Run the app's migrations before each release: {}", release),
+        (None, None, Some(Attached { service, .. })) => advice!(
+            "Run the app's migrations with {}, or load its schema with `pontoon db connect {service} <FILE`",
+            release
+        ),
+        (None, None, None) if is_held_back => advice!("Run the app's migrations before each release: {}", release),
+        (None, None, None) if case.app.live.is_some() => format!("To get its tables, {once}").into(),
+        (None, None, None) => advice!(
+            "Run the app's migrations first. For a SQLite file, begin its start command with `MIGRATE &&`: {}. For a \
+             server: {}",
+            case.set(SettingKey::Start, None),
+            release
+        ),
     }
 }

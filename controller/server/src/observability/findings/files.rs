@@ -6,7 +6,7 @@ use pontoon_api::apps::findings::Finding;
 use pontoon_api::states::FindingCode as Code;
 use pontoon_core::data::adoption;
 use pontoon_core::level;
-use pontoon_model::{Fate, SetAside, VolumeSettings, Written};
+use pontoon_model::{Action, Advice, Fate, SetAside, VolumeSettings, Written, advice};
 
 use super::{Case, finding};
 
@@ -75,22 +75,22 @@ fn describe(case: &Case<'_>, Place { written, in_servos, set_aside }: &Place<'_>
     if *set_aside > 0 {
         parts.push(format!("set aside: {} of earlier servos from {path}", files(*set_aside)));
     }
-    let fix = format!("{}. If you dismiss this, the files are deleted with each servo", how_to_keep(case, written));
+    let fix = how_to_keep(case, written).and(". If you dismiss this, the files are deleted with each servo");
     let fix = if case.state.feature_level() >= level::ADOPTION { fix } else { how_to_keep(case, written) };
     finding(Code::NoVolume, path, parts.join("; "), fix)
 }
 
-pub(super) fn how_to_keep(case: &Case<'_>, written: &Written) -> String {
-    let adopt = case.command("volume adopt");
+pub(super) fn how_to_keep(case: &Case<'_>, written: &Written) -> Advice {
+    let adopt = Action::Adopt { app: case.app.name.clone(), prefer: None };
     if case.state.feature_level() < level::ADOPTION {
-        return format!("They stay set aside until you run `pontoon upgrade --finalize`. Then {adopt} keeps them");
+        return advice!("They stay set aside until you run `pontoon upgrade --finalize`. Then {} keeps them", adopt);
     }
     let is_folder = !written.is_loose && VolumeSettings { path: written.path.clone(), size: None }.check("a").is_ok();
     let what =
         if is_folder { "Make the folder a volume now, with these files in it" } else { "Keep it in a volume now" };
     match adoption::is_automatic(case.state, case.app) {
-        true => format!("{what}: {adopt}"),
-        false => format!("{what}, after which all servos run on one host: {adopt}"),
+        true => advice!("{what}: {}", adopt),
+        false => advice!("{what}, after which all servos run on one host: {}", adopt),
     }
 }
 

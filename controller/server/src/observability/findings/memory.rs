@@ -2,7 +2,7 @@
 
 use pontoon_api::apps::findings::Finding;
 use pontoon_api::states::FindingCode;
-use pontoon_model::{MemoryBytes, Servo};
+use pontoon_model::{Servo, advice};
 
 use super::{Case, finding};
 
@@ -21,8 +21,6 @@ fn of_servo(case: &Case<'_>, servo: &Servo) -> Option<Finding> {
         (_, Some(percent @ NEAR_PERCENT..)) => format!("servo {id} uses {percent} % of its memory limit of {limit}"),
         _ => return None,
     };
-    let count = case.app.scale_of(process).count;
-    let anywhere = count.total() - count.in_site.values().sum::<u32>();
-    let scale = case.command(&format!("scale {process}={anywhere} --memory {}", MemoryBytes(limit.0 * 2)));
-    Some(finding(FindingCode::LowMemory, process.as_str(), evidence, format!("Give it more with {scale}")))
+    let more = crate::apps::problems::more_memory(case.state, servo);
+    Some(finding(FindingCode::LowMemory, process.as_str(), evidence, advice!("Give it more with {}", more)))
 }

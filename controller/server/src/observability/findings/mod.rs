@@ -16,7 +16,9 @@ use pontoon_api::apps::findings::{Dismissal, Finding, Findings};
 use pontoon_api::states::FindingCode;
 use pontoon_core::data::adoption;
 use pontoon_core::{State, command, level};
-use pontoon_model::{App, AppName, Deployment, Phase, Release, Servo, ServoStatus, Timestamp};
+use pontoon_model::{
+    Action, Advice, App, AppName, Deployment, Phase, Release, Servo, ServoStatus, SettingKey, Timestamp,
+};
 use pontoon_proto::ReportedUsage;
 use pontoon_proto::observed::{Observed, Symptom};
 
@@ -35,6 +37,8 @@ pub(crate) async fn show(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<Findings>> {
     let mut found = of_app(&api, &state, find_app(&state, &app)?).await;
+    // Whoever may not read the variables may take no action either, so those need no mask.
+    found.findings.iter_mut().for_each(|one| caller.restrict(&state, &mut one.actions, &mut one.fix));
     if let Some(mut secrets) = Secrets::hidden_from(&caller, &api.cluster, &state, &app) {
         let texts = found.findings.iter_mut().flat_map(|one| [&mut one.id, &mut one.evidence, &mut one.fix]);
         texts.chain(&mut found.dismissed).for_each(|text| secrets.hide(text));
@@ -162,14 +166,31 @@ impl Case<'_> {
         symptoms
     }
 
-    /// A command for this app, as it stands in a text.
+    /// Without a `value`, a person has to supply it.
+    fn set(&self, key: SettingKey, value: Option<&str>) -> Action {
+        Action::SetSetting { app: self.app.name.clone(), key, value: value.map(str::to_owned) }
+    }
+
+    /// A name that none of the app's volumes has.
+    fn add_volume(&self, path: Option<&str>) -> Action {
+        let is_free = |name: &String| self.release().is_none_or(|release| !release.settings.volumes.contains_key(name));
+        let mut names = std::iter::once("data".to_owned()).chain((2..).map(|number| format!("data-{number}")));
+        self.set(SettingKey::Volume(names.find(is_free).unwrap_or_default()), path)
+    }
+
+    /// A command for this app that is no action, as it stands in a text.
     fn command(&self, words: &str) -> String {
         format!("`pontoon {words} --app {}`", self.app.name)
     }
 }
 
 /// `subject` is empty if an app has at most one finding with this code.
-fn finding(code: FindingCode, subject: &str, evidence: String, fix: String) -> Finding {
+fn finding(code: FindingCode, subject: &str, evidence: String, fix: impl Into<Advice>) -> Finding {
     let id = if subject.is_empty() { code.to_string() } else { format!("{code}:{subject}") };
-    Finding { id, code, evidence, fix }
+    let Advice { text: fix, actions } = fix.into();
+    debug_assert!(
+        actions.is_empty() || FindingCode::WITH_ACTION.contains(&code),
+        "add {code} to FindingCode::WITH_ACTION, and a test that follows its advice"
+    );
+    Finding { id, code, evidence, fix, actions: actions.into_iter().map(Into::into).collect() }
 }

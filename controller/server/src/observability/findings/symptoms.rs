@@ -8,6 +8,7 @@ use pontoon_api::states::FindingCode as Code;
 use pontoon_core::state::host_names::default_host;
 use pontoon_core::traffic::certificates;
 use pontoon_kit::shell::quoted;
+use pontoon_model::{Action, Advice, SettingKey, advice};
 use pontoon_proto::observed::{OTHER_VERSIONS, Symptom};
 
 use super::{Case, databases, finding};
@@ -27,8 +28,8 @@ pub(super) fn findings(case: &Case<'_>, symptoms: &BTreeSet<Symptom>) -> Vec<Fin
 }
 
 fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
-    let https = |evidence| finding(Code::HttpsUnnoticed, "", evidence, TRUST_THE_PROXY.into());
-    let missing = |code, kind, name: &str, fix| {
+    let https = |evidence| finding(Code::HttpsUnnoticed, "", evidence, TRUST_THE_PROXY);
+    let missing = |code, kind, name: &str, fix: Advice| {
         finding(code, name, format!("its output says that the {kind} {name} is missing"), fix)
     };
     Some(match symptom {
@@ -40,9 +41,9 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
         Symptom::OriginRefused => https("its output says that it has refused a form from an HTTPS page".into()),
         Symptom::InsistsOnHttps if may_have_https(case) => return None,
         Symptom::InsistsOnHttps => {
-            let fix = "Give it a domain with `pontoon domain create`, and a certificate for that; `pontoon dev` needs \
-                       --tls-port. Or turn that redirect off in the app's settings";
-            finding(Code::PageFails, "https", "it sends visitors to HTTPS, but has no such address".into(), fix.into())
+            let fix = "Give it a domain with `pontoon domain create`, and a certificate for that; on your own \
+                       computer, start `pontoon dev --tls-port PORT`. Or turn that redirect off in the app's settings";
+            finding(Code::PageFails, "https", "it sends visitors to HTTPS, but has no such address".into(), fix)
         }
         Symptom::LocalUrl { url } => {
             let set = case.command("env set NAME=URL");
@@ -56,23 +57,25 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
                        .pontoonignore, or take it out of the archive if you deploy one. A PHP app can also refuse it \
                        in .htaccess. Change any password that it has. List what is meant as a download in the \
                        variable SERVE_DOWNLOADS";
-            finding(Code::FileExposed, path, format!("every visitor can download {path}"), fix.into())
+            finding(Code::FileExposed, path, format!("every visitor can download {path}"), fix)
         }
         Symptom::LocalDatabase { port } => databases::on_localhost(case, *port)?,
         Symptom::MissingModule { name } => {
-            let set = case.command("settings set build=COMMAND start=COMMAND");
-            let fix = format!(
+            let fix = advice!(
                 "If it comes from a package, add that to the app's dependencies for production, and deploy again. If \
                  it is the app's own, check that no ignore file leaves it out, whether it must be copied from an \
-                 example such as local.py.example, and what builds and starts the app: {set}"
+                 example such as local.py.example, and what builds and starts the app: {} and {}",
+                case.set(SettingKey::Build, None),
+                case.set(SettingKey::Start, None)
             );
             missing(Code::MissingModule, "module", name, fix)
         }
         Symptom::MissingProgram { name } => {
-            let set = case.command("settings set start=COMMAND");
-            let fix = format!(
+            let fix = advice!(
                 "Add it to the app's dependencies for production, or Debian's package to a file named Aptfile. Or \
-                 change the command that calls it: {set} (or release=COMMAND)"
+                 change the command that calls it: {} or {}",
+                case.set(SettingKey::Start, None),
+                case.set(SettingKey::Release, None)
             );
             missing(Code::MissingModule, "program", name, fix)
         }
@@ -82,13 +85,15 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
         }
         Symptom::MissingVariable { name } if case.app.env.contains_key(name) => return None,
         Symptom::MissingVariable { name } => {
-            let set = || format!("Set it with {}", case.command(&format!("env set {name}=VALUE")));
+            let set = Action::SetVariable { app: case.app.name.clone(), name: name.clone(), value: None };
+            let set = || advice!("Set it with {}", set);
             missing(Code::MissingVariable, "variable", name, databases::how_to_get(case, name).unwrap_or_else(set))
         }
         Symptom::DatabaseFolderMissing => {
-            let set = case.command("settings set volume.data=/app/FOLDER");
-            let fix =
-                format!("Its folder is probably missing. Find that in the app's settings, and make it a volume: {set}");
+            let fix = advice!(
+                "Its folder is probably missing. Find that in the app's settings, and make it a volume: {}",
+                case.add_volume(None)
+            );
             finding(Code::NoVolume, "", "its output says that it cannot open its SQLite file".into(), fix)
         }
         Symptom::FolderRefused { path } => refused_folder(case, path),
@@ -111,21 +116,17 @@ fn may_have_https(Case { state, app, .. }: &Case<'_>) -> bool {
 }
 
 fn refused_folder(case: &Case<'_>, path: &str) -> Finding {
-    let has_volumes = case.release().is_some_and(|release| !release.settings.volumes.is_empty());
-    let name = if has_volumes { "NEW-NAME" } else { "data" };
-    let set = case.command(&format!("settings set volume.{name}={}", quoted(path)));
-    let fix = format!("Make it a volume, which the app may write to: {set}");
+    let fix = advice!("Make it a volume, which the app may write to: {}", case.add_volume(Some(path)));
     finding(Code::NoVolume, path, format!("its output says that it may not create the folder {path}"), fix)
 }
 
 fn wrong_address(case: &Case<'_>, port: u16, addresses: &BTreeSet<SocketAddr>) -> Finding {
-    let start = format!(
-        "Make it listen on 0.0.0.0 and $PORT, in its settings or with {}",
-        case.command("settings set start=COMMAND")
-    );
+    let start =
+        advice!("Make it listen on 0.0.0.0 and $PORT, in its settings or with {}", case.set(SettingKey::Start, None));
     let fix = match addresses.iter().find(|address| !address.ip().is_loopback()) {
         Some(open) => {
-            format!("{start}. Or send requests there: {}", case.command(&format!("settings set port={}", open.port())))
+            let port = case.set(SettingKey::Port, Some(&open.port().to_string()));
+            start.and(advice!(". Or send requests there: {}", port))
         }
         None => start,
     };
@@ -138,21 +139,23 @@ fn page(case: &Case<'_>, path: &str, status: u16) -> Finding {
         200 => {
             let fix = "Open that page, which says what the app lacks. If that is a database, create one with `pontoon \
                        db create`, and give the app's settings the values from `pontoon db url`";
-            return finding(Code::PageFails, "200", format!("its first page, {path}, shows a fatal error"), fix.into());
+            return finding(Code::PageFails, "200", format!("its first page, {path}, shows a fatal error"), fix);
         }
         400 => "Add the app's host name to those that it allows; it gets that name as $PONTOON_DOMAIN. Only requests \
                 for its own domains reach it, so Django's settings can end with `ALLOWED_HOSTS = ['*']`"
-            .to_owned(),
+            .into(),
         ..500 if case.state.live_release(&case.app.name).is_some_and(|live| live.health.path.is_some()) => {
-            format!("Check with {} that the right program is built and started", case.command("settings list"))
+            format!("Check with {} that the right program is built and started", case.command("settings list")).into()
         }
-        ..500 => format!(
-            "Check with {} that the right program is built and started. If the app has no page there, name one that \
-             it has: {}",
-            case.command("settings list"),
-            case.command("settings set health=/PATH")
-        ),
-        _ => format!("{} shows what the app says. A finding above may name the cause", case.command("logs")),
+        ..500 => {
+            let settings = case.command("settings list");
+            advice!(
+                "Check with {settings} that the right program is built and started. If the app has no page there, \
+                 name one that it has: {}",
+                case.set(SettingKey::Health, None)
+            )
+        }
+        _ => format!("{} shows what the app says. A finding above may name the cause", case.command("logs")).into(),
     };
     finding(Code::PageFails, &status.to_string(), format!("its first page, {path}, answers {status}"), fix)
 }
@@ -168,9 +171,9 @@ fn assets(case: &Case<'_>, symptoms: &BTreeSet<Symptom>) -> Option<Finding> {
     }
     let is_python = case.release().is_some_and(|release| release.language == pontoon_model::Language::Python);
     let hint = if is_python { SERVE_WITH_DJANGO } else { "A bundler needs / as its base" };
-    let fix = format!(
+    let fix = advice!(
         "If a tool makes these files, run it in the build: {}. If they exist, make the app serve them there. {hint}",
-        case.command("settings set build=COMMAND")
+        case.set(SettingKey::Build, None)
     );
     Some(finding(Code::AssetsFail, "", format!("its first page cannot load {}", listed(failed)), fix))
 }

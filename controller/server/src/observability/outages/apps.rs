@@ -46,10 +46,11 @@ pub(super) fn gap_of(
             (GapKind::Data, Warning, what, None)
         }
         Effect::FailsOverInSync { to } => {
-            let has_had_unlogged = state.copies_of(app).is_some_and(|copies| copies.rules_out_standby);
-            let but =
-                if has_had_unlogged { ", but PostgreSQL empties unlogged tables, as after any crash" } else { "" };
-            let what = format!("fails over to {to} in about 15 s, and loses no answered write to its volumes{but}");
+            let loss = match has_had_unlogged_tables(state, app) {
+                true => "loses only the rows of its unlogged tables, which PostgreSQL empties after any crash",
+                false => "loses no answered write to its volumes",
+            };
+            let what = format!("fails over to {to} in about 15 s, and {loss}");
             (GapKind::Data, Warning, what, None)
         }
         Effect::LosesVolumes { copy, why } => {
@@ -67,9 +68,9 @@ pub(super) fn gap_of(
             let step = format!("find it with \\drds in `pontoon db connect {app}`, and reset it");
             (GapKind::Data, Warning, what.into(), Some(step))
         }
-        Effect::ElectsPrimary if state.replicated(app).is_some_and(|row| protection::has_unreplicated_data(row)) => {
-            let what = "pauses until a standby has taken over, and loses no commit, but the rows of its unlogged \
-                tables and its logical replication slots";
+        Effect::ElectsPrimary if has_unreplicated_data(state, app) => {
+            let what = "pauses until a standby has taken over, and loses the rows of its unlogged tables and its \
+                logical replication slots. Other commits stay, unless their session turns synchronous_commit off";
             (GapKind::Data, Warning, what.into(), None)
         }
         Effect::ElectsPrimary => {
@@ -104,9 +105,22 @@ fn loses_writes(state: &State, app: &AppName, effect: &Effect) -> bool {
             let is_lossless = volume_replica::current(state, app).is_some_and(Replica::is_lossless);
             !(is_lossless && copy.as_ref().is_some_and(|copy| copy.is_in_sync(state, app)))
         }
-        Effect::ElectsPrimary => state.engine_of(app) == Engine::Valkey || has_asynchronous_commits(state, app),
+        Effect::FailsOverInSync { .. } => has_had_unlogged_tables(state, app),
+        Effect::ElectsPrimary => {
+            state.engine_of(app) == Engine::Valkey
+                || has_asynchronous_commits(state, app)
+                || has_unreplicated_data(state, app)
+        }
         _ => false,
     }
+}
+
+fn has_had_unlogged_tables(state: &State, app: &AppName) -> bool {
+    state.copies_of(app).is_some_and(|copies| copies.rules_out_standby)
+}
+
+fn has_unreplicated_data(state: &State, app: &AppName) -> bool {
+    state.replicated(app).is_some_and(|row| protection::has_unreplicated_data(row))
 }
 
 pub(crate) fn has_asynchronous_commits(state: &State, app: &AppName) -> bool {
@@ -153,7 +167,7 @@ fn loss(state: &State, app: &AppName, copy: &DataCopy, now: Timestamp) -> String
 
 fn recovery(state: &State, app: &AppName, copy: Option<&DataCopy>, now: Timestamp) -> String {
     let Some(copy) = copy else { return "is down and loses all its data, of which no copy is left".into() };
-    format!("is down until `{}`, and {}", copy.command(state, app), loss(state, app, copy, now))
+    format!("is down until {}, and {}", copy.action(state, app), loss(state, app, copy, now))
 }
 
 /// It is too late for volumes whose host is lost.

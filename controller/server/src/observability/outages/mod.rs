@@ -24,7 +24,7 @@ use pontoon_api::problems::Severity::{self, Critical};
 use pontoon_api::states::{ControllerRole, GapKind};
 use pontoon_core::State;
 use pontoon_core::what_if::outage;
-use pontoon_model::{HostName, HostState, SiteName, Timestamp};
+use pontoon_model::{Action, HostName, HostState, SiteName, Timestamp, advice};
 
 use super::problems::MachineReports;
 use super::status;
@@ -33,6 +33,7 @@ use crate::latest_gaps::Resolved;
 use crate::machines::problems::controllers::{can_store, is_voter};
 use crate::machines::problems::network;
 use crate::rest::Api;
+use crate::rest::caller::Caller;
 use crate::rest::error::ApiResult;
 use crate::rest::extract::{Json, Snapshot};
 use crate::rest::large_response::json_on_worker;
@@ -41,9 +42,17 @@ use written::WrittenFiles;
 /// Each costs several passes of the planner. In a larger cluster, only sites are examined.
 const MOST_HOSTS: usize = 100;
 
-pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) -> ApiResult<Response> {
-    let examining = examiner(api, state).await;
-    json_on_worker(move || Json(examining())).await
+pub(crate) async fn show(Context(api): Context<Api>, caller: Caller, Snapshot(state): Snapshot) -> ApiResult<Response> {
+    let examining = examiner(api, Arc::clone(&state)).await;
+    json_on_worker(move || Json(offered_to(&caller, &state, examining()))).await
+}
+
+fn offered_to(caller: &Caller, state: &State, mut all: Outages) -> Outages {
+    let of_verdicts = all.verdicts.iter_mut().flat_map(|verdict| &mut verdict.gaps).map(|one| &mut one.gap);
+    for Gap { next_step, actions, .. } in all.outages.iter_mut().flat_map(|one| &mut one.gaps).chain(of_verdicts) {
+        next_step.iter_mut().for_each(|step| caller.restrict(state, actions, step));
+    }
+    all
 }
 
 /// Gathers what the state lacks. The result runs the planner many times, and so belongs on a blocking thread.
@@ -171,10 +180,10 @@ fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Fai
     gaps
 }
 
-fn with_remedy(gap: Gap, remedy: Option<Remedy>) -> Gap {
-    let Some(remedy) = remedy else { return gap };
-    let next_step = format!("`pontoon protect {}` gives it {}", remedy.app, remedy.what);
-    Gap { next_step: Some(next_step), remedy: Some(remedy), ..gap }
+fn with_remedy(gap: Gap, remedy: Option<Action>) -> Gap {
+    let Some(protect @ Action::Protect { by, .. }) = remedy else { return gap };
+    let what = Remedy::what(by);
+    gap.next_step(Some(advice!("{} gives it {what}", protect)))
 }
 
 /// With one machine, everything is lost at once, and only backups help. The first gap says so.
@@ -184,7 +193,7 @@ fn advise_single_server(state: &State, gaps: &mut [Gap]) {
         Some(_) => "`pontoon rescue` rebuilds this server from its backups; try that with --rehearse",
     });
     for gap in gaps {
-        gap.next_step = step.take().map(str::to_owned);
+        *gap = gap.clone().next_step(step.take());
     }
 }
 
@@ -195,6 +204,7 @@ fn gap(kind: GapKind, severity: Severity, subject: impl ToString, message: Strin
         severity,
         message,
         next_step: None,
+        actions: Vec::new(),
         loses_writes: false,
         loses_writes_since: None,
         remedy: None,

@@ -41,7 +41,12 @@ fn has_enough_sites(reports: &MachineReports) -> bool {
 }
 
 /// `None` while a controller is missing. That is a problem of its own, and everything would have a gap because of it.
-pub(super) fn find(state: &State, reports: &MachineReports, names: &Resolved, now: Timestamp) -> Option<Vec<Problem>> {
+pub(in crate::observability) fn find(
+    state: &State,
+    reports: &MachineReports,
+    names: &Resolved,
+    now: Timestamp,
+) -> Option<Vec<Problem>> {
     if !has_enough_sites(reports) {
         return Some(Vec::new());
     }
@@ -95,7 +100,7 @@ fn problem(state: &State, site: &SiteName, gap: &Gap) -> Problem {
         (Some(step), Some(app)) if gap.kind == GapKind::Domain => Some(domains::or_declare(step, app)),
         (step, _) => step.clone(),
     };
-    Problem { app, next_step, ..Problem::new(severity, kind, &gap.subject, message) }
+    Problem { app, next_step, actions: gap.actions.clone(), ..Problem::new(severity, kind, &gap.subject, message) }
 }
 
 /// A group has no page, and no rights of its own.

@@ -46,6 +46,23 @@ async fn receiver(works: Arc<AtomicBool>) -> (String, mpsc::UnboundedReceiver<Va
 }
 
 #[tokio::test]
+async fn a_webhook_for_one_app_gets_the_problems_of_that_app() {
+    let fixture = Fixture::with_apps().await;
+    let api = &fixture.api;
+    let (url, mut texts) = receiver(Arc::new(AtomicBool::new(true))).await;
+    fixture.run(call::put_webhook("own", &from_json(json!({ "url": url, "app": "shop" })))).await;
+    for app in ["blog", "shop"] {
+        let (key, event, text, details) = (app.to_owned(), "problem".to_owned(), app.to_owned(), Default::default());
+        let announce = command::Announce { key, event, text, details, app: Some(parsed(app)) };
+        api.cluster.proposer.propose(announce.into()).await.unwrap();
+    }
+    let (feed, proposer, sealing) =
+        (api.cluster.feed.clone(), api.cluster.proposer.clone(), api.cluster.sealing.clone());
+    fixture.lead(WebhookSender { feed, proposer, sealing, by_dns: false });
+    assert_eq!(timeout(SOON, texts.recv()).await.unwrap().unwrap(), "shop");
+}
+
+#[tokio::test]
 async fn a_silent_or_failing_webhook_delays_no_other_and_shows_its_error() {
     let fixture = Fixture::with_apps().await;
     let api = &fixture.api;
@@ -61,7 +78,7 @@ async fn a_silent_or_failing_webhook_delays_no_other_and_shows_its_error() {
     }
     for text in ["first", "second"] {
         let (key, event, details) = (text.to_owned(), "problem".to_owned(), Default::default());
-        propose(command::Announce { key, event, text: text.to_owned(), details }.into()).await;
+        propose(command::Announce { key, event, text: text.to_owned(), details, app: None }.into()).await;
     }
     let sender = WebhookSender {
         feed: api.cluster.feed.clone(),

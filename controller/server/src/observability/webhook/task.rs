@@ -103,6 +103,7 @@ impl WebhookSender {
                     "the HTTPS certificate of {host} expires at {ends}; `pontoon acme show` says why it was not renewed"
                 ),
                 details: [("host".to_owned(), host), ("ends".to_owned(), ends)].into(),
+                app: None,
             };
             self.propose(announce.into()).await;
         }

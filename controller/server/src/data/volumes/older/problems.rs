@@ -5,7 +5,7 @@ use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
 use pontoon_core::data::older_volumes::{time_of_copy, way_to_newer};
 use pontoon_kit::clock;
-use pontoon_model::{AppName, Place, VolumeAction, VolumesRow};
+use pontoon_model::{Action, Advice, AppName, Place, RestoreTo, VolumeAction, VolumesRow, advice};
 
 use crate::machines::problems::controllers::RECOVER;
 
@@ -40,12 +40,10 @@ pub(crate) fn of_volumes(state: &State, VolumesRow { app, host, .. }: &VolumesRo
         message += &format!(". The last attempt to use a copy failed: {error}");
     }
     let step = match state.volume_task(app) {
-        Some(task) => format!("wait; it is {}", task.action),
-        None => format!(
-            "it has the older files, and no copies are made until you choose. {}; \
-             `pontoon volume keep --app {app}` goes on with the older files",
-            to_newer(state, app)
-        ),
+        Some(task) => format!("wait; it is {}", task.action).into(),
+        None => Advice::from("it has the older files, and no copies are made until you choose. ")
+            .and(to_newer(state, app))
+            .and(advice!("; {} goes on with the older files", Action::KeepVolumes { app: app.clone() })),
     };
     Some(Problem::of_app(Critical, Kind::VolumeWentBack, app, message).next_step(step))
 }
@@ -56,20 +54,24 @@ fn error_of_last_restore<'a>(state: &'a State, app: &AppName) -> Option<&'a str>
     uses_copy.then_some(task.error.as_ref()?.as_str())
 }
 
-fn to_newer(state: &State, app: &AppName) -> String {
+fn to_newer(state: &State, app: &AppName) -> Advice {
     if let Some(standby) = state.standby_of(app) {
-        return format!("`pontoon db failover {standby}` continues on its standby, once {app} is scaled to 0");
+        return format!("`pontoon db failover {standby}` continues on its standby, once {app} is scaled to 0").into();
     }
-    let action = way_to_newer(state, app);
-    let Some(time) = action.as_ref().and_then(|action| time_of_copy(state, app, action)) else {
-        return format!("Its newest copy cannot be used, and `pontoon volume show --app {app}` lists the others");
+    let task = way_to_newer(state, app);
+    let Some(time) = task.as_ref().and_then(|task| time_of_copy(state, app, task)) else {
+        return format!("Its newest copy cannot be used, and `pontoon volume show --app {app}` lists the others")
+            .into();
     };
-    let command = match action {
-        Some(VolumeAction::UseReplica { .. }) => format!("pontoon volume failover --force --app {app}"),
-        Some(VolumeAction::Restore { until: Some(_), .. }) => format!("pontoon db restore {app} --latest"),
-        _ => format!("pontoon volume restore --app {app}"),
+    let action = match task {
+        Some(VolumeAction::Restore { snapshot, until, .. }) => {
+            let to = if until.is_some() { RestoreTo::EndOfArchive } else { RestoreTo::NewestSnapshot };
+            Action::Restore { app: app.clone(), snapshot, to, time }
+        }
+        _ => Action::FailOver { app: app.clone(), is_host_up: true, loses_after: Some(time) },
     };
-    format!("`{command}` continues on its copy of {}, and sets these files aside", clock::rfc3339(time.0 / 1000))
+    let time = clock::rfc3339(time.0 / 1000);
+    advice!("{} continues on its copy of {time}, and sets these files aside", action)
 }
 
 /// Until somebody has pruned the older files.
@@ -81,9 +83,9 @@ fn replaced(state: &State, app: &AppName) -> Option<Problem> {
         old.place,
         clock::rfc3339(time.0 / 1000)
     );
-    let step = format!(
-        "`pontoon volume show --app {app}` lists the folders with the older files; copy what you need, and run \
-         `pontoon volume prune --app {app}`"
+    let step = advice!(
+        "`pontoon volume show --app {app}` lists the folders with the older files; copy what you need, and run {}",
+        Action::Prune { app: app.clone() }
     );
     Some(Problem::of_app(Warning, Kind::OlderVolumeReplaced, app, message).next_step(step))
 }

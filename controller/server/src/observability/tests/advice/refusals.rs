@@ -1,0 +1,103 @@
+//! The actions of refusals and of finished operations, and who is offered any.
+
+use pontoon_api::operations::Operation;
+use pontoon_api::query::AppQuery;
+use pontoon_api::{ErrorBody, Status, call};
+use pontoon_core::command::*;
+use pontoon_model::*;
+
+use super::scene::{Scene, db, shop};
+use super::volumes;
+use crate::fixture::{HERE, TOKEN, from_json, parsed};
+
+#[tokio::test]
+async fn each_obstacle_to_a_removal_is_lifted_by_its_action_before_a_name_is_typed() {
+    let mut scene = Scene::start().await;
+    scene.create_database();
+    scene.apply(ProtectApp { app: db(), is_protected: true });
+    let mut titles = Vec::new();
+    for _ in 0..2 {
+        let page = scene.page(TOKEN, "/apps/db/settings").await;
+        let (status, body) = scene.api.run(call::destroy_app(&db())).await;
+        scene.forget_proposed();
+        let offer = from_json::<ErrorBody>(body).error.actions.remove(0);
+        assert!(status == 409 && page.contains(&offer.title), "{page}");
+        assert!(!page.contains("typed_name") && !page.contains("<code>pontoon "), "{page}");
+        scene.take(&offer).await;
+        titles.push(offer.title);
+    }
+    titles.sort();
+    assert_eq!(titles, ["Detach it from shop", "Unlock db"]);
+    assert!(scene.page(TOKEN, "/apps/db/settings").await.contains("typed_name"));
+    assert_eq!(scene.api.run(call::destroy_app(&db())).await.0, 200);
+}
+
+#[tokio::test]
+async fn the_lock_of_a_project_is_lifted_by_the_action_of_its_refusal() {
+    let (mut scene, team) = (Scene::start().await, parsed::<ProjectName>("team"));
+    scene.apply(CreateProject { project: team.clone(), copy: None });
+    scene.publish();
+    scene.api.run(call::lock_project(&team, &pontoon_api::apps::Lock { locked: true })).await;
+    scene.carry_out();
+    scene.publish();
+    let destroy = || call::destroy_project(&team, &Default::default());
+    let refusal = from_json::<ErrorBody>(scene.api.run(destroy()).await.1).error;
+    scene.forget_proposed();
+    scene.take(&refusal.actions[0]).await;
+    scene.publish();
+    assert_eq!(scene.api.run(destroy()).await.0, 200);
+}
+
+#[tokio::test]
+async fn the_undo_of_a_restore_names_its_time_and_brings_back_every_write() {
+    let mut scene = Scene::start().await;
+    scene.deploy_with_volume();
+    scene.run_task(&shop(), VolumeAction::Snapshot);
+    let snapshot = scene.sim.state.copies_of(&shop()).unwrap().snapshots.last().unwrap().number;
+    let live = |scene: &Scene| scene.sim.disks.live(&scene.sim.state, &shop());
+    let before = live(&scene);
+    scene.run_task(&shop(), VolumeAction::restore(snapshot, None));
+    assert!(!before.is_subset(live(&scene)));
+
+    let page = scene.page(TOKEN, "/apps/shop/data").await;
+    let operations: Vec<Operation> = from_json(scene.api.run(call::list_operations(&AppQuery::ALL)).await.1);
+    let undo = operations.iter().find_map(|one| one.actions.first()).unwrap();
+    assert!(undo.title.starts_with("Undo: go back to 2") && page.contains(&undo.title), "{undo:?}");
+    scene.take(undo).await;
+    assert!(before.is_subset(live(&scene)));
+}
+
+#[tokio::test]
+async fn who_may_not_take_an_action_learns_whom_to_ask() {
+    let mut scene = Scene::start().await;
+    volumes::a_snapshot_fails(&mut scene);
+    scene.apply(ProtectApp { app: shop(), is_protected: true });
+    for (scope, is_offered) in [("deploy:shop", true), ("deploy-only:shop", false), ("read", false)] {
+        let token = format!("a token with the scope {}", scope.replace(':', " ")).replace(' ', "-");
+        scene.add_token(&token, scope);
+        let page = scene.page(&token, "/").await;
+        let status: Status = from_json(scene.api.ask("GET", "/v1/status", Some(&token), None, HERE).await.body);
+        let problem = status.problem_details.iter().find(|one| one.message.contains("snapshot failed")).unwrap();
+        let asks = problem.to_string().ends_with("; ask a developer of the project default to do that");
+        assert_eq!([!problem.actions.is_empty(), !asks, page.contains("/action?")], [is_offered; 3], "{scope}");
+        assert!(status.problems.contains(&problem.to_string()) && !page.contains("<code>pontoon volume"), "{page}");
+    }
+    let token = Some("a-token-with-the-scope-deploy-shop");
+    let refused = scene.api.ask("DELETE", "/v1/apps/shop/volumes/data", token, None, HERE).await;
+    assert!(refused.message().ends_with("ask an admin of the project default to do that"), "{}", refused.body);
+    assert_eq!(refused.body["error"].get("actions"), None);
+}
+
+#[tokio::test]
+async fn a_failover_of_an_old_page_is_refused_once_the_host_is_back() {
+    let mut scene = Scene::start().await;
+    volumes::a_replica_is_left(&mut scene);
+    let page = scene.page(TOKEN, "/").await;
+    let review = page.split('"').find(|part| part.contains("fail_over")).unwrap().replace("&amp;", "&");
+    scene.page(TOKEN, &review).await;
+    scene.sim.start_machines();
+    scene.sim.settle();
+    scene.publish();
+    let cookie = format!("pontoon_session={TOKEN}");
+    assert_eq!(scene.api.answer(http::Method::GET, &review, &[("cookie", &cookie)]).await.status(), 409);
+}
