@@ -49,6 +49,8 @@ pub struct Cluster {
     /// The next servo of each of these apps exits at its start.
     pub failing_starts: BTreeSet<AppName>,
     pub fails_next_task: bool,
+    /// The test restore of the next snapshot's dumps fails.
+    pub spoils_next_dump: bool,
     pub records: Records,
     pub findings: Findings,
     pub coverage: Coverage,

@@ -158,6 +158,12 @@ impl Cluster {
         let (digest, names) = (Digest::of(&task.attempt.to_le_bytes()), row.volumes.keys().cloned().collect());
         let mut snapshot = VolumeSnapshot::new(self.now, location(Location::SNAPSHOT), 1, digest, names);
         snapshot.dump_of = self.server(app).and(self.state.service(app)).map(|service| service.kind.clone());
+        let error = std::mem::take(&mut self.spoils_next_dump).then(|| "it cannot be loaded".to_owned());
+        let state = if error.is_some() { DumpState::Unverified } else { DumpState::Verified };
+        for (servo, _) in volumes::dumps::due(&self.state, &row, self.now) {
+            snapshot.dumps.push(Dump { app: servo.app.clone(), state, error: error.clone() });
+        }
+        snapshot.unverified = error.filter(|_| snapshot.dump_of.is_some());
         if snapshot.dump_of.is_none() {
             if volumes::open_repository(&self.state, app, &place).is_none() {
                 let (location, epoch) = (location(Location::REPOSITORY), self.state.epoch());

@@ -223,8 +223,8 @@ fn no_remote_snapshot(state: &State, row: &VolumesRow) -> Option<Problem> {
     let gets_none = !has_other_place && !has_copy && !row.volumes.is_empty() && protection::is_on(state, app);
     (state.backups().is_none() && (gets_none || volumes::has_only_local_snapshots(state, row))).then(|| {
         let step = match has_other_place {
-            true => format!("run `pontoon volume snapshot --app {app}`"),
-            false => "set a backup target with `pontoon backup set`, or add a host".to_owned(),
+            true => advice!("run {}", state.snapshot_action(app)),
+            false => "set a backup target with `pontoon backup set`, or add a host".into(),
         };
         let message =
             format!("it has no snapshot outside {host}, where its data is, so losing that host loses all of it");
@@ -236,7 +236,7 @@ fn test_restore_failed(state: &State, app: &AppName) -> Option<Problem> {
     let why = state.copies_of(app)?.snapshots.last().filter(|last| last.dump_of.is_some())?.unverified.as_ref()?;
     let message = format!("the test restore of its last dump failed: {why}");
     let problem = Problem::of_app(Warning, Kind::TestRestoreFailed, app, message);
-    Some(problem.next_step(format!("`pontoon db backup {app}` makes a new dump")))
+    Some(problem.next_step(advice!("{} makes a new dump", state.snapshot_action(app))))
 }
 
 /// Of a database that runs from an image.
@@ -250,8 +250,9 @@ pub(crate) fn dump_failed(state: &State, app: &AppName) -> Option<Problem> {
             app,
             format!("snapshot {} has no verified dump, only the database's files ({dump})", snapshot.number),
         )
-        .next_step(format!(
-            "`pontoon volume snapshot --app {app}` retries now; `dumps = false` under snapshots turns dumps off"
+        .next_step(advice!(
+            "{} retries now; `dumps = false` under snapshots turns dumps off",
+            state.snapshot_action(owner)
         ))
     })
 }

@@ -48,6 +48,9 @@ cases! {
     AdoptionFailed: volumes::an_adoption_fails;
     FilesUndecided: volumes::files_are_set_aside;
     SnapshotFailed: volumes::a_snapshot_fails;
+    NoRemoteSnapshot: volumes::a_second_host_joins_after_a_snapshot;
+    TestRestoreFailed: volumes::the_dump_of_a_service_cannot_be_loaded;
+    DumpFailed: volumes::the_dump_of_an_image_cannot_be_loaded;
     WritesLost: volumes::a_host_returns_after_a_restore;
     VolumeWentBack: volumes::a_disk_goes_back;
     OlderVolumeReplaced: volumes::an_unchanged_disk_goes_back;

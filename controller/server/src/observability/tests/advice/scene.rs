@@ -82,7 +82,7 @@ impl Scene {
         });
     }
 
-    fn deploy_with(&mut self, change: fn(&mut ReleaseSettings)) {
+    pub(super) fn deploy_with(&mut self, change: fn(&mut ReleaseSettings)) {
         self.apply(CreateApp { name: shop() });
         let mut build = self.sim.programs.source(&shop(), Program::default(), &["web"]);
         change(&mut build.settings);

@@ -7,6 +7,7 @@ use pontoon_core::data::older_volumes::Holder;
 use pontoon_core::data::volumes::standby_host;
 use pontoon_core::operations::steps::{self, NewService};
 use pontoon_model::*;
+use pontoon_simulator::cluster::programs::volume;
 use pontoon_simulator::cluster::{person, services};
 
 use super::scene::{Scene, db, shop};
@@ -92,6 +93,30 @@ pub(super) fn files_are_set_aside(scene: &mut Scene) {
 pub(super) fn a_snapshot_fails(scene: &mut Scene) {
     with_snapshot(scene);
     scene.sim.fails_next_task = true;
+    scene.run_task(&shop(), VolumeAction::Snapshot);
+}
+
+pub(super) fn a_second_host_joins_after_a_snapshot(scene: &mut Scene) {
+    scene.deploy_with_volume();
+    let own = scene.host_of(&shop());
+    scene.sim.agents.retain(|host, _| *host == own);
+    scene.sim.settle();
+    scene.run_task(&shop(), VolumeAction::Snapshot);
+    scene.sim.start_machines();
+}
+
+pub(super) fn the_dump_of_a_service_cannot_be_loaded(scene: &mut Scene) {
+    scene.create_database();
+    scene.sim.spoils_next_dump = true;
+    scene.run_task(&db(), VolumeAction::Snapshot);
+}
+
+pub(super) fn the_dump_of_an_image_cannot_be_loaded(scene: &mut Scene) {
+    scene.deploy_with(|settings| {
+        (settings.volumes, settings.in_place) = ([volume("data", "/var/lib/postgresql")].into(), Some(true));
+        settings.runtime = Some(Runtime::new("image", &[]));
+    });
+    scene.sim.spoils_next_dump = true;
     scene.run_task(&shop(), VolumeAction::Snapshot);
 }
 
