@@ -33,8 +33,8 @@ pub(crate) fn in_query(text: &str) -> String {
     form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
-/// A message of the API. A command between its backticks becomes a link to the control that does the same, or else
-/// code. One that begins with `$ ` is meant for a terminal.
+/// A message of the API. A command between its backticks, or on an indented line, becomes a link to the control that
+/// does the same, or else code. One that begins with `$ ` is meant for a terminal.
 pub(crate) fn message(text: &str) -> Markup {
     advice(text, &[])
 }
@@ -48,6 +48,7 @@ pub(crate) fn advice(text: &str, offers: &[Offer]) -> Markup {
         Some(offer) => Some(html! { "“" (offer.title) "”" }),
         None => controls::instead_of(command),
     };
+    let text = Vec::from_iter(text.split('\n').map(quoted_if_command)).join("\n");
     let parts = Vec::from_iter(text.split('`'));
     html! {
         @for pair in parts.chunks(2) {
@@ -58,6 +59,11 @@ pub(crate) fn advice(text: &str, offers: &[Offer]) -> Markup {
             }
         }
     }
+}
+
+fn quoted_if_command(line: &str) -> String {
+    let is_command = line.starts_with("  pontoon ") && !line.contains('`');
+    if is_command { format!("  `{}`", line.trim_start()) } else { line.to_owned() }
 }
 
 /// One runs a command, but uses a control.
@@ -134,6 +140,7 @@ mod tests {
         assert_eq!(message("<b> see `ps <i>`").0, "&lt;b&gt; see <code>ps &lt;i&gt;</code>");
         assert_eq!(message("a ` alone").0, "a ` alone");
         assert_eq!(message("run `$ pontoon logs`").0, "run <code>pontoon logs</code>");
+        assert_eq!(message("first:\n  pontoon env unset A").0, "first:\n  the app's Variables");
     }
 
     #[test]

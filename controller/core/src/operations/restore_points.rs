@@ -187,7 +187,7 @@ impl<'a> History<'a> {
             ([], None) => {
                 let since = to.or(self.app.rolls_back_to()).unwrap_or(self.live);
                 let why = format!(
-                    "no release command has run since {since}, so there is no restore point; leave out --with-data"
+                    "no release command has run since {since}, so there is no restore point; roll back only the code"
                 );
                 Err(self.refusal(&why, &self.points))
             }

@@ -61,7 +61,7 @@ impl State {
         }
         Err(Rejected::conflict(format!(
             "{name} would take variables or links of {from} along, and the members of {to} could use them. Add --keep if they may, or \
-             if the linked apps will follow. Otherwise run this first:\n  {}",
+             if the linked apps will follow. Otherwise do this first:\n  {}",
             steps.join("\n  ")
         )))
     }

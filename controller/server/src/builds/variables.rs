@@ -37,7 +37,7 @@ pub(super) fn check(
         unset.filter_map(|(name, one)| Some((name, one.command(name, app)?))).unzip();
     if !names.is_empty() {
         return Err(ApiError::invalid(format!(
-            "{app} needs {}, so nothing was built. Run this, and deploy again:\n  {}",
+            "{app} needs {}, so nothing was built. Do this, and deploy again:\n  {}",
             pontoon_source::listed(&names),
             commands.join("\n  ")
         )));

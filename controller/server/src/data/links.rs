@@ -81,7 +81,7 @@ fn urls(cluster: &Cluster, state: &State, app: &AppName, body: &ChangeLinks) -> 
         }
         if find_app(state, app)?.env.contains_key(variable) && old != Some(link) && !body.replace {
             return Err(ApiError::conflict(format!(
-                "{app} already has the variable {variable}; choose another name (--as NAME), or overwrite it (--replace)"
+                "{app} already has the variable {variable}; choose another name with --as NAME, or add --replace"
             )));
         }
         urls.insert(variable.clone(), services::url_of(cluster, state, name, link)?);

@@ -165,7 +165,7 @@ async fn what_the_cluster_would_refuse_is_named() {
         4: an app can have 40 links; remove one first
         5: example.org belongs to app blog; `pontoon domain remove example.org --app blog` frees it
         6: linked has no live release that could run a job; deploy it first
-        8: needy needs KEY, so nothing was built. Run this, and deploy again:
+        8: needy needs KEY, so nothing was built. Do this, and deploy again:
           pontoon env set KEY=VALUE --stage --app needy
         11: web v1 has no process wroker; it has: web
         12: web has no live release with volumes

@@ -16,11 +16,15 @@ pub(super) fn routes() -> Routes {
 
 const RESTARTS: &str = "The app gets the database's URL in a variable, and restarts.";
 
+pub(crate) fn replace_field() -> Field {
+    Field::switch("replace", "Overwrite the variable if the app has it", false)
+}
+
 fn attach_form(here: &AppName, verb: &str, other: Field) -> Form {
     action(Endpoint::ChangeLinks, here, "attach", verb).fields([
         other,
         Field::text("variable", "Variable").hint("Empty: the usual one, such as `DATABASE_URL`."),
-        Field::switch("replace", "Overwrite the variable if the app has it", false),
+        replace_field(),
     ])
 }
 

@@ -1,7 +1,7 @@
 //! Databases and volumes: the list of all, and the tab of one app.
 
 mod fork;
-mod links;
+pub(crate) mod links;
 mod recovery;
 mod restore;
 pub(crate) mod service;

@@ -3,6 +3,7 @@
 use pontoon_api::data::services::{AttachTo, CreateService, Kind};
 use pontoon_model::ServiceSettings;
 
+use crate::pages::data::links;
 use crate::pages::data::service::kind_name;
 use crate::pages::operations;
 use crate::pages::prelude::*;
@@ -30,7 +31,7 @@ async fn ask(api: Api) -> Answer<Markup> {
     let form = form.content(
         html! { @if let Some(app) = &app { p { "It is attached to " strong { (app) } ", which restarts." } } },
     );
-    let form = form.more(app.map(|_| variable)).more([
+    let form = form.more(app.map(|_| [variable, links::replace_field()]).into_iter().flatten()).more([
         Field::text("memory", "Memory").example("512M"),
         Field::text("version", "PostgreSQL version").hint("15 to 18. Empty: 17."),
         Field::text("extensions", "PostgreSQL extensions").example("postgis"),
@@ -48,7 +49,7 @@ async fn create(form: Submitted) -> Answer<Done> {
         && form.send(call::show_status()).await?.feature_level >= CreateService::LEVEL_OF_STREAM;
     let service = CreateService {
         kind: Some(kind.name.to_owned()),
-        attach: form.optional("app")?.map(|app| AttachTo { app, variable, replace: false }),
+        attach: form.optional("app")?.map(|app| AttachTo { app, variable, replace: form.is_on("replace") }),
         remove_if_failed: true,
         project: form.optional("project")?,
         version: form.optional("version")?,

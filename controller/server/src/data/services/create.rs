@@ -93,7 +93,8 @@ fn attachment(state: &State, caller: &Caller, service: &AppName, to: &AttachTo) 
     caller.check_access(state, app, Role::Developer)?;
     if find_app(state, app)?.env.contains_key(variable) && !replace {
         return Err(ApiError::conflict(format!(
-            "{app} already has the variable {variable}; choose another name (--as NAME), or overwrite it (--replace). Nothing was created"
+            "{app} already has the variable {variable}; choose another name with --as NAME, or add --replace. Nothing \
+             was created"
         )));
     }
     pontoon_core::check_env_name(variable)?;
