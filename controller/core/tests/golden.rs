@@ -340,7 +340,7 @@ pub(crate) fn commands() -> Vec<Command> {
             event: Webhook::CERTIFICATE_ENDS.into(),
             text: "it ends".into(),
             details: [("host".into(), "a.example.org".into())].into(),
-            app: Some(name("web")),
+            app: None,
         }
         .into(),
         RunInRelease { app: app.clone(), release: ReleaseNumber(2), command: "ls".into() }.into(),
@@ -1466,6 +1466,14 @@ fn commands_with_later_fields() -> Vec<Command> {
         .into(),
         NoteDrill { operation: OperationId(1), measured: Measured { probes: vec![visits], ..measured() } }.into(),
         deploy_project_with_restarts().into(),
+        Announce {
+            key: "a".into(),
+            event: "problem".into(),
+            text: "down".into(),
+            details: [].into(),
+            app: Some(app()),
+        }
+        .into(),
     ]
 }
 
