@@ -12,6 +12,7 @@ use pontoon_api::problems::Problem;
 const NAMES_KEPT: Duration = Duration::from_secs(60);
 /// After a check, the next one waits this many times as long as it took.
 const REST: u32 = 10;
+const UNCHECKED: &str = "this may be out of date, and is checked again when all controllers respond";
 
 /// The addresses of each name, as this controller's resolver gives them; none if that has failed.
 #[derive(Clone, Default)]
@@ -50,7 +51,7 @@ impl LatestGaps {
         (latest.names, latest.next_check) = (Arc::new(names), None);
     }
 
-    /// Calls `check` if that is due. The earlier problems stay if it has no answer.
+    /// Calls `check` if that is due. If it has no answer, the earlier problems stay without their advice.
     pub(crate) fn renew(&self, check: impl FnOnce(&Resolved) -> Option<Vec<Problem>>) {
         let (began, latest) = (Instant::now(), self.lock());
         if latest.next_check.is_some_and(|at| began < at) {
@@ -61,12 +62,32 @@ impl LatestGaps {
         let found = check(&names);
         let mut latest = self.lock();
         latest.next_check = Some(Instant::now() + began.elapsed() * REST);
-        if let Some(problems) = found {
-            latest.problems = problems;
+        match found {
+            Some(problems) => latest.problems = problems,
+            None => latest.problems.iter_mut().for_each(|problem| problem.advise(UNCHECKED)),
         }
     }
 
     pub(crate) fn problems(&self) -> Vec<Problem> {
         self.lock().problems.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pontoon_api::problems::{ProblemKind, Severity};
+    use pontoon_model::{Action, advice};
+
+    use super::*;
+
+    #[test]
+    fn a_problem_that_cannot_be_checked_stays_without_its_actions() {
+        let (latest, app) = (LatestGaps::default(), "shop".parse().unwrap());
+        let problem = Problem::of_app(Severity::Warning, ProblemKind::NotProtected, &app, "it has no replica");
+        latest.renew(|_| Some(vec![problem.next_step(advice!("run {}", Action::Restart { app: app.clone() }))]));
+        latest.set_names(Resolved::default());
+        latest.renew(|_| None);
+        let left = latest.problems().remove(0);
+        assert_eq!((left.next_step.as_deref(), left.actions), (Some(UNCHECKED), Vec::new()));
     }
 }
