@@ -66,6 +66,8 @@ class Shop(http.server.SimpleHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(answer)
 
+if os.path.exists("needs-variable"):
+    os.environ[pathlib.Path("needs-variable").read_text()]
 if os.path.exists("needs-table"):
     sqlite3.connect("/tmp/shop.db").execute("SELECT * FROM visits")
 port = 3000 if os.path.exists("fixed-port") else int(os.environ["PORT"])
@@ -100,8 +102,15 @@ const CASES: &[Case] = &[
     },
     Case {
         code: FindingCode::MissingVariable,
-        file: NO_FILE,
-        cause: Some("/do/os.environ['REDIS_URL']"),
+        file: ("needs-variable", "API_KEY"),
+        cause: None,
+        action: ("Set API_KEY", "at start"),
+        effect: ("/do/os.environ['API_KEY']", "at start"),
+    },
+    Case {
+        code: FindingCode::MissingVariable,
+        file: ("needs-variable", "REDIS_URL"),
+        cause: None,
         action: ("Create the database", ""),
         effect: ("/do/os.environ['REDIS_URL']", "redis://"),
     },
@@ -166,9 +175,12 @@ fn each_finding_with_an_action_has_a_case() {
 fn paste(cluster: &Cluster, offer: &Offer, value: &str) -> Result<()> {
     let placeholder = offer.input.as_ref().and_then(|input| input.placeholder.as_ref());
     let filled = placeholder.map(|word| offer.command.replace(&format!("={word}"), "=\"$1\""));
-    let script = format!("printf '%s\\n' {}", filled.as_ref().unwrap_or(&offer.command));
-    let words = std::process::Command::new("sh").args(["-c", &script, "sh", value]).output()?.stdout;
-    cluster.run(&Vec::from_iter(str::from_utf8(&words)?.lines().skip(1)))?.ok().map(drop)
+    for command in filled.as_ref().unwrap_or(&offer.command).split(" && ") {
+        let script = format!("printf '%s\\n' {command}");
+        let words = std::process::Command::new("sh").args(["-c", &script, "sh", value]).output()?.stdout;
+        cluster.run(&Vec::from_iter(str::from_utf8(&words)?.lines().skip(1)))?.ok()?;
+    }
+    Ok(())
 }
 
 fn follow(cluster: &Cluster, name: &str, case: &Case) -> Result<()> {

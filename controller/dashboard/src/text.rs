@@ -45,7 +45,7 @@ pub(crate) fn advice(text: &str, offers: &[Offer]) -> Markup {
         return html! { (text) };
     }
     let control = |command: &str| match offers.iter().find(|offer| offer.command == command) {
-        Some(offer) => Some(html! { "“" (offer.title) "”" }),
+        Some(offer) => Some(html! { "the button “" (offer.title) "”" }),
         None => controls::instead_of(command),
     };
     let text = Vec::from_iter(text.split('\n').map(quoted_if_command)).join("\n");
@@ -147,7 +147,7 @@ mod tests {
     fn an_offered_command_becomes_the_title_of_its_button() {
         let restart = pontoon_model::Action::Restart { app: "shop".parse().unwrap() };
         let text = format!("run {restart}, or see `pontoon ps --app shop`");
-        let shown = r#"use “Restart shop”, or see <a href="/apps/shop">“Servos” under Overview of shop</a>"#;
+        let shown = r#"use the button “Restart shop”, or see <a href="/apps/shop">“Servos” under Overview of shop</a>"#;
         assert_eq!(advice(&text, &[restart.into()]).0, shown);
     }
 

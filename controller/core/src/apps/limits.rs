@@ -167,11 +167,8 @@ impl State {
         let Some((project, (used, most))) = project.zip(project.and_then(|row| row.disk_excess())) else {
             return Ok(());
         };
-        Err(Rejected::conflict(format!(
-            "the project {} uses {used} of disk space, and may use {most}; delete files or snapshots (`pontoon volume prune`), or ask a \
-             cluster admin for more",
-            project.name
-        )))
+        let excess = format!("the project {} uses {used} of disk space, and may use {most}", project.name);
+        Err(Rejected::conflict(project.how_to_get_room().within(|step| format!("{excess}; {step}"))))
     }
 
     /// Refuses a later state in which the app has grown beyond its own limits.

@@ -157,8 +157,7 @@ fn outside_volumes(state: &State, app: &App, written: &WrittenPaths) -> Option<R
     if state.adoption_of(name).is_some() {
         return Some(Verdict::new(Pending, format!("{why}; they are moving into one")).about(Kind::Files, Some(name)));
     }
-    let (adopt, finding) = (Action::Adopt { app: name.clone(), prefer: None }, adoption::FINDING);
-    let next_step = advice!("{} keeps them; or dismiss the finding {finding}PATH if they do not matter", adopt);
+    let next_step = adoption::keep_or_dismiss(name);
     let first = if state.feature_level() < level::ADOPTION { "after `pontoon upgrade --finalize`, " } else { "" };
     let next_step = next_step.within(|step| format!("{first}{step}"));
     Some(Verdict::new(Missing, why).next_step(next_step).about(Kind::Files, Some(name)))

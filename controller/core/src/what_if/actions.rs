@@ -1,12 +1,23 @@
 //! Whether an action that is about to be offered would be accepted.
 
-use pontoon_model::{Action, Adoption, VolumeAction};
+use pontoon_model::{Action, Adoption, HostState, SettingOrigin, VolumeAction};
 
 use crate::level;
 use crate::state::State;
 
 impl State {
-    /// For tasks on volumes, which depend on hosts and on other tasks. Whoever words another action has checked it.
+    /// Why the setting of an action could not take effect.
+    pub fn obstacle_to_setting(&self, action: &Action) -> Option<String> {
+        let Action::SetSetting { app, key, .. } = action else { return None };
+        if let Err(refusal) = self.check_takes_settings(self.app(app)?) {
+            return Some(refusal.message);
+        }
+        let failed = self.failed_deploy(app).map(|build| &build.settings);
+        let used = failed.or_else(|| Some(&self.live_release(app)?.settings))?.effective.get(key)?;
+        (used.origin == SettingOrigin::Manifest).then(|| format!("its pontoon.toml sets {key}, so change that there"))
+    }
+
+    /// For settings, and for tasks on volumes. Whoever words another action has checked it.
     pub fn would_accept(&self, action: &Action) -> bool {
         let (owner, task) = match action {
             Action::Adopt { .. } if self.feature_level() < level::ADOPTION => return false,
@@ -14,8 +25,12 @@ impl State {
                 let adoption = Adoption { app: app.clone(), to: None, takes_undecided: true, prefer: prefer.clone() };
                 (self.data_owner(app), VolumeAction::Adopt(adoption))
             }
+            // Its restart could not end.
+            Action::Protect { app, .. } if let Some(row) = self.volumes_of(self.data_owner(app)) => {
+                return !self.host_is(&row.host, HostState::Lost) || self.replicated(app).is_some();
+            }
             _ if let Some((app, task)) = action.volume_task() => (self.data_owner(app), task),
-            _ => return true,
+            _ => return self.obstacle_to_setting(action).is_none(),
         };
         self.check_task_is_free(owner, &task).is_ok() && self.checked_action(owner, &task).is_ok()
     }

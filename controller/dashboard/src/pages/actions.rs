@@ -86,6 +86,7 @@ async fn side_effects(api: &Api, action: &Action) -> Answer<Markup> {
         Action::SetVariable { app, .. }
         | Action::SetSetting { app, .. }
         | Action::CreateDatabase { app, .. }
+        | Action::RunJob { app, .. }
         | Action::Detach { app, .. } => staged::notice(api, app).await?,
         Action::Restart { app } | Action::SetMemory { app, .. } => {
             html! { p { (message(&super::app::restart_effect(api, app).await?)) } }
@@ -138,8 +139,13 @@ async fn take(form: Submitted) -> Answer<Done> {
         }
         return done("/", format!("Removed {name} from the cluster"));
     }
-    let request = requests(&action).pop().ok_or_else(|| Failure::not_found("This action changes nothing."))?;
-    outcome(&action, form.send(request.untyped()).await?, back.path())
+    let mut requests = requests(&action).into_iter();
+    let first = requests.next().ok_or_else(|| Failure::not_found("This action changes nothing."))?;
+    let mut answer = form.send(first.untyped()).await?;
+    for request in requests {
+        answer = form.send(request.untyped()).await.leaving("The change is saved for the next deploy.")?;
+    }
+    outcome(&action, answer, back.path())
 }
 
 async fn until_done(api: &Api, request: Request) -> Answer<()> {
@@ -167,12 +173,13 @@ struct Started {
 
 /// Leads to the page that shows how it ends.
 fn outcome(action: &Action, answer: Value, back: &str) -> Answer<Done> {
+    let build = if action.retried().is_some() { &answer } else { &answer["build"] };
+    if let Ok(build) = pontoon_api::Build::deserialize(build) {
+        return done(format!("/apps/{}/builds/{}", build.app, build.id.0), "");
+    }
     match action {
         Action::RunJob { app, job } => return done(Tab::Jobs.of(app), format!("Started {job}")),
         Action::SyncGit { app } => return done(Tab::Deploy.of(app), "The repository is being checked"),
-        Action::SetSetting { app, .. } if let Ok(build) = pontoon_api::Build::deserialize(&answer["build"]) => {
-            return done(format!("/apps/{app}/builds/{}", build.id.0), "");
-        }
         _ => {}
     }
     let Started { operation, deployment } = Started::deserialize(answer).map_err(Failure::internal)?;

@@ -74,14 +74,9 @@ async fn show(api: Api, Path(id): Path<String>) -> Answer<Markup> {
     };
     let page = Page::new(Section::Operations, one.id).state(one.state.as_str()).busy(is_running(&one));
     Ok(page.show(html! {
-        (card(&capitalized(&one.title)).action(buttons).show(content))
+        (card(&one.title).action(buttons).show(content))
         @if let Some(report) = &one.drill { (super::cluster::drill::report(report)) }
     }))
-}
-
-fn capitalized(title: &str) -> String {
-    let mut letters = title.chars();
-    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
 }
 
 /// After an attachment that is the app.
@@ -130,7 +125,7 @@ pub(super) fn undo_card(all: &[Operation]) -> Markup {
     let undo = one.actions.iter().filter(|offer| matches!(offer.action, Action::Restore { .. }));
     card("Last change of its data").action(actions::buttons(undo)).show(html! {
         p {
-            a href=(page_of(one.id)) { (capitalized(&one.title)) }
+            a href=(page_of(one.id)) { (one.title) }
             ", " (time(one.ended_at.unwrap_or(one.started_at))) "."
         }
     })

@@ -89,6 +89,7 @@ const CONTROLS: &[(&str, &str, Place)] = &[
     ("domain www", "", App(Tab::Traffic)),
     ("env", "", App(Tab::Variables)),
     ("finding", "Findings", App(Tab::Overview)),
+    ("finding dismiss", "Dismiss", App(Tab::Overview)),
     ("git approve", "", App(Tab::Deploy)),
     ("git connect", "", App(Tab::Deploy)),
     ("git disconnect", "", App(Tab::Deploy)),
@@ -168,6 +169,9 @@ const CONTROLS: &[(&str, &str, Place)] = &[
     ("webhook", "", Page(Section::Alerts)),
 ];
 
+/// Arguments that say which control of a page is meant.
+const SETTINGS: [(&str, &str); 1] = [("own_failover=on", "Its DNS or proxy fails over by itself")];
+
 /// No page does what a command does with one of these.
 const ONLY_IN_TERMINAL: [&str; 4] = ["--into", "--help", "--scripts-only", "--cluster"];
 
@@ -177,7 +181,8 @@ pub(crate) fn instead_of(command: &str) -> Option<Markup> {
     let length = |row: &&(&str, &str, Place)| row.0.split(' ').count();
     let fitting = CONTROLS.iter().filter(|row| row.0.split(' ').eq(words.iter().copied().take(length(row))));
     let row = fitting.max_by_key(length).filter(|_| !words.iter().any(|word| ONLY_IN_TERMINAL.contains(word)))?;
-    let (control, (name, path)) = (row.1, locate(row.2, &words[length(&row)..]));
+    let control = SETTINGS.iter().find(|(word, _)| words.contains(word)).map_or(row.1, |(_, label)| label);
+    let (name, path) = locate(row.2, &words[length(&row)..]);
     let text = if control.is_empty() { name } else { format!("“{control}” under {name}") };
     Some(html! { @if let Some(path) = path { a href=(path) { (text) } } @else { (text) } })
 }

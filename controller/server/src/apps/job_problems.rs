@@ -36,13 +36,13 @@ fn missed(job: &Job, since: Timestamp, runs: &[JobRun], now: Timestamp) -> Optio
 fn failed(app: &AppName, job: &str, runs: &[JobRun]) -> Option<Problem> {
     // A run without a servo was skipped.
     let (_, exit) = runs.iter().rev().filter(|run| run.servo.is_some()).find_map(|run| run.ended.as_ref())?;
-    let cause = format!("see `pontoon logs --app {app}`");
+    let cause = format!("see `pontoon logs --app {app}`, and mend the cause");
     (exit.code != 0).then(|| problem(Kind::JobFailed, app, job, &format!("has failed: {exit}"), &cause))
 }
 
 fn problem(kind: Kind, app: &AppName, job: &str, what: &str, cause: &str) -> Problem {
     let run = job.parse().ok().map(|job| Action::RunJob { app: app.clone(), job });
-    let step = run.map_or_else(|| cause.into(), |run| advice!("{cause}; {} runs it now", run));
+    let step = run.map_or_else(|| cause.into(), |run| advice!("{cause}. Then run it again with {}", run));
     let problem = Problem::of_app(Warning, kind, app, format!("the job {job} {what}")).next_step(step);
     Problem { subject: format!("{app}/{job}"), ..problem }
 }

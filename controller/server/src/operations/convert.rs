@@ -30,7 +30,9 @@ pub(super) fn operation(caller: &Caller, state: &State, row: &Operation, waiting
         let mut offers = own.into_iter().map(Into::into).collect();
         caller.restrict(state, &mut offers, &mut text);
         undo.push(text);
-        actions.append(&mut offers);
+        if state_of(row) != OperationState::Running {
+            actions.append(&mut offers);
+        }
     }
     api::Operation {
         id: row.id,

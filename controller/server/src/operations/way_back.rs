@@ -3,7 +3,7 @@
 use pontoon_core::State;
 use pontoon_core::data::restorable;
 use pontoon_model::operations::{Kind, Operation, StepResult};
-use pontoon_model::{Action, Advice, AppName, RestoreTo, advice};
+use pontoon_model::{Action, Advice, AppName, HostState, RestoreTo, advice};
 
 pub(super) fn of(state: &State, operation: &Operation) -> Vec<Advice> {
     let kind = operation.plan.kind;
@@ -15,7 +15,13 @@ fn sentence(state: &State, kind: Kind, app: &AppName, result: StepResult) -> Opt
     let undo = match result {
         StepResult::Snapshot(_) | StepResult::SameImage | StepResult::Rehearsed(_) => return None,
         StepResult::Replaced(number) => {
-            let time = state.replaced_volumes(state.data_owner(app), number)?.at;
+            let replaced = state.replaced_volumes(state.data_owner(app), number)?;
+            let (time, host) = (replaced.at, &replaced.host);
+            if state.host(host).is_none_or(|row| row.state == HostState::Lost) {
+                return Some(
+                    format!("the replaced data is on {host}, and can be brought back only if that returns").into(),
+                );
+            }
             if kind == Kind::UpgradeService {
                 let (back, prune) =
                     (restore(number, RestoreTo::FormerVersion, time), Action::Prune { app: app.clone() });

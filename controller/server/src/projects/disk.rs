@@ -7,7 +7,7 @@ use pontoon_api::problems::{Problem, ProblemKind, Severity};
 use pontoon_core::State;
 use pontoon_core::command::NoteDiskUse;
 use pontoon_core::data::volumes::disk_use::CountedFolders;
-use pontoon_model::{Action, MemoryBytes, Place, Project, ProjectName, Quota, advice};
+use pontoon_model::{MemoryBytes, Place, Project, ProjectName};
 use pontoon_proto::ReportedUsage;
 
 use crate::leader::{LeaderTask, Term};
@@ -70,10 +70,7 @@ pub(crate) fn problem(project: &Project) -> Option<Problem> {
     let message = format!(
         "the project {name} uses {used} of disk space, and may use {most}, so its deploys and imports are refused"
     );
-    // Half as much again, in whole gigabytes.
-    let disk = Some(MemoryBytes((used.0 + used.0 / 2).next_multiple_of(1 << 30)));
-    let raise = Action::SetDiskQuota { project: name.clone(), quota: Quota { disk, ..project.quota } };
-    let next_step = advice!("delete files or snapshots, or run {}", raise);
+    let next_step = project.how_to_get_room();
     Some(Problem::new(Severity::Warning, ProblemKind::ProjectDiskFull, name, message).next_step(next_step))
 }
 

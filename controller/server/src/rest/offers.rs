@@ -13,6 +13,9 @@ use super::error::ApiError;
 impl Caller {
     /// Keeps the `offers` that the caller can take now. If it may not take one, their `text` says whom to ask.
     pub(crate) fn restrict(&self, state: &State, offers: &mut Vec<Offer>, text: &mut String) {
+        if let Some(why) = offers.iter().find_map(|offer| state.obstacle_to_setting(&offer.action)) {
+            *text += &format!("; but {why}");
+        }
         offers.retain(|offer| state.would_accept(&offer.action));
         let forbidden = Vec::from_iter(offers.extract_if(.., |offer| !self.may_take(state, &offer.action)));
         if let Some(first) = forbidden.first() {

@@ -31,9 +31,7 @@ const READER_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LogError {
     /// Its agent is connected to no controller.
-    #[error(
-        "host {host} is not connected to any controller, so its output cannot be read; `pontoon host list` shows its state"
-    )]
+    #[error("host {host} is not connected to any controller, so its output cannot be read until it is back")]
     NotConnected { host: HostName },
 }
 

@@ -11,19 +11,24 @@ use crate::data::volumes::{Adopt, Prune};
 use crate::endpoint::call;
 use crate::endpoint::client::Request;
 use crate::projects::ProjectNetwork;
-use crate::query::RemoveControllerQuery;
+use crate::query::{RemoveControllerQuery, RetryQuery};
 use crate::traffic::acme::RetryOrders;
 
 /// In the order in which they are sent. None for a kind of a later version.
 pub fn requests(action: &Action) -> Vec<Request> {
     match action {
         // The controller comes last, as in `pontoon machine remove`.
-        Action::RemoveMachine { name, roles } => [MachineRole::Balancer, MachineRole::Agent, MachineRole::Controller]
-            .into_iter()
-            .filter(|role| roles.contains(role))
-            .filter_map(|role| removal(name, role))
-            .collect(),
-        _ => single(action).into_iter().collect(),
+        Action::RemoveMachine { name, roles, .. } => {
+            [MachineRole::Balancer, MachineRole::Agent, MachineRole::Controller]
+                .into_iter()
+                .filter(|role| roles.contains(role))
+                .filter_map(|role| removal(name, role))
+                .collect()
+        }
+        _ => {
+            let retry = action.retried().map(|(app, id)| call::retry_build(app, id, &RetryQuery::default()).into());
+            single(action).into_iter().chain(retry).collect()
+        }
     }
 }
 
@@ -50,8 +55,9 @@ fn single(action: &Action) -> Option<Request> {
             let scale = SetScale { process: Some(process.clone()), memory: Some(*memory), ..SetScale::default() };
             call::set_scale(app, &scale).into()
         }
-        Action::SetVariable { app, name, .. } => {
-            call::change_env(app, &ChangeEnv { set: [(name.clone(), value)].into(), ..ChangeEnv::default() }).into()
+        Action::SetVariable { app, name, retries, .. } => {
+            let set = [(name.clone(), value)].into();
+            call::change_env(app, &ChangeEnv { set, stage: retries.is_some(), ..ChangeEnv::default() }).into()
         }
         Action::SetSetting { app, key, .. } => {
             let change = ChangeSettings { set: [(key.clone(), value)].into(), ..ChangeSettings::default() };
@@ -66,7 +72,7 @@ fn single(action: &Action) -> Option<Request> {
         }
         Action::SetDiskQuota { project, quota } => call::set_quota(project, quota).into(),
         Action::RetryCertificate { host } => call::retry_orders(&RetryOrders { host: Some(host.clone()) }).into(),
-        Action::CreateDatabase { app, name, engine, variable } => call::create_service(&CreateService {
+        Action::CreateDatabase { app, name, engine, variable, .. } => call::create_service(&CreateService {
             kind: Some(engine.clone()),
             attach: Some(AttachTo { app: app.clone(), variable: variable.clone(), replace: false }),
             remove_if_failed: true,

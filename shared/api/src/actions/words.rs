@@ -1,6 +1,8 @@
 //! What the button of an action says, and its review.
 
-use pontoon_model::{Action, AppName, RestoreTo, SettingKey, Timestamp};
+use std::collections::BTreeSet;
+
+use pontoon_model::{Action, AppName, HostName, RestoreTo, SettingKey, Timestamp};
 
 use super::input::label_of;
 use crate::observability::outages::Remedy;
@@ -36,7 +38,8 @@ pub(super) fn title(action: &Action) -> String {
         Action::KeepVolumes { .. } => "Keep the older files".into(),
         Action::Prune { .. } => "Delete the unused files".into(),
         Action::Restore { to, time, .. } if is_undo(*to) => format!("Undo: go back to {}", utc(*time)),
-        Action::Restore { time, .. } => format!("Restore the data of {}", utc(*time)),
+        Action::Restore { to: RestoreTo::Snapshot, time, .. } => format!("Restore the data of {}", utc(*time)),
+        Action::Restore { .. } => "Restore the newest copy".into(),
         Action::FailOver { .. } => "Fail over to the replica".into(),
         Action::PromoteStandby { standby, .. } => format!("Promote {standby}"),
         Action::ForceFailover { .. } => "Force a failover".into(),
@@ -66,14 +69,13 @@ pub(super) fn is_destructive(action: &Action) -> bool {
 pub(super) fn effect(action: &Action) -> String {
     match action {
         Action::UndrainHost { host } => format!("{host} may get servos again."),
-        Action::RemoveMachine { name, roles } => format!(
-            "Do this only if {name} is gone for good. It leaves the cluster as {}, and is refused from now on. The \
-             cluster no longer uses any file on it. Remove its address from your DNS records, and add another machine.",
-            Vec::from_iter(roles.iter().map(ToString::to_string)).join(" and ")
-        ),
+        Action::RemoveMachine { name, has_files_of, .. } => effect_of_removal(name, has_files_of),
         Action::Restart { app } => format!("New servos of the live release replace those of {app}."),
         Action::SetMemory { app, process, .. } => format!("The {process} servos of {app} restart with this memory."),
-        Action::SetVariable { app, name, .. } => format!("{app} gets the variable {name}, and is deployed with it."),
+        Action::SetVariable { app, name, retries, .. } => {
+            let then = if retries.is_some() { "its failed deploy is repeated" } else { "restarts" };
+            format!("{app} gets the variable {name}, and {then} with it.")
+        }
         Action::SetSetting { app, .. } => format!(
             "{app} keeps this for every deploy. Its latest deploy is repeated with it if that has failed, or else its \
              live code is deployed again."
@@ -94,8 +96,9 @@ pub(super) fn effect(action: &Action) -> String {
             format!("The volumes, snapshots and releases of {project} may use this much. Its other limits stay.")
         }
         Action::RetryCertificate { host } => format!("The certificate of {host} is ordered again now."),
-        Action::CreateDatabase { app, name, engine, variable } => {
-            format!("This creates the {engine} database {name}. {app} then restarts with its URL in {variable}.")
+        Action::CreateDatabase { app, name, engine, variable, retries } => {
+            let then = if retries.is_some() { "is then deployed again" } else { "then restarts" };
+            format!("This creates the {engine} database {name}. {app} {then} with its URL in {variable}.")
         }
         Action::Detach { app, service, .. } => {
             format!("{app} loses its connections to {service}, and restarts without its variable. No data is deleted.")
@@ -108,6 +111,18 @@ pub(super) fn effect(action: &Action) -> String {
         Action::CheckBackups => "The cluster looks for all its files in the backup target. Nothing is changed.".into(),
         _ => action.app().map(|app| effect_on_data(action, app)).unwrap_or_default(),
     }
+}
+
+fn effect_of_removal(name: &HostName, has_files_of: &BTreeSet<AppName>) -> String {
+    let set_aside = match Vec::from_iter(has_files_of.iter().map(AppName::as_str)).join(", ") {
+        none if none.is_empty() => none,
+        apps => format!(" So are the former files of {apps}, which may have writes that a restore has left out."),
+    };
+    format!(
+        "Do this only if {name} is gone for good. It leaves the cluster, and is refused from now on. What servos have \
+         written there outside volumes is given up.{set_aside} Remove its address from your DNS records, and add \
+         another machine."
+    )
 }
 
 fn effect_on_data(action: &Action, app: &AppName) -> String {

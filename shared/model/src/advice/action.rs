@@ -6,8 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppName, HostName, MachineRole, MemberId, MemoryBytes, ProcessName, ProjectName, Quota, RecoveryTarget, SettingKey,
-    Takeover, Timestamp, VolumeAction,
+    AppName, BuildId, HostName, MachineRole, MemberId, MemoryBytes, ProcessName, ProjectName, Quota, RecoveryTarget,
+    SettingKey, Takeover, Timestamp, VolumeAction,
 };
 
 /// A change that ends a problem, lifts a refusal or undoes an operation. Later versions may add kinds.
@@ -21,6 +21,8 @@ pub enum Action {
     RemoveMachine {
         name: HostName,
         roles: BTreeSet<MachineRole>,
+        /// The apps whose files were set aside on it.
+        has_files_of: BTreeSet<AppName>,
     },
     Restart {
         app: AppName,
@@ -37,6 +39,8 @@ pub enum Action {
         name: String,
         /// Null until a person has supplied it.
         value: Option<String>,
+        /// The build of a failed deploy, which is repeated with it.
+        retries: Option<BuildId>,
     },
     SetSetting {
         app: AppName,
@@ -75,6 +79,8 @@ pub enum Action {
         name: AppName,
         engine: String,
         variable: String,
+        /// The build of a failed first deploy, which is repeated with it.
+        retries: Option<BuildId>,
     },
     Detach {
         app: AppName,
@@ -219,6 +225,16 @@ impl Action {
         match self {
             Self::UnlockProject { project } | Self::CloseNetwork { project } | Self::SetDiskQuota { project, .. } => {
                 Some(project)
+            }
+            _ => None,
+        }
+    }
+
+    /// The failed build that it repeats after its change.
+    pub fn retried(&self) -> Option<(&AppName, BuildId)> {
+        match self {
+            Self::SetVariable { app, retries, .. } | Self::CreateDatabase { app, retries, .. } => {
+                Some((app, (*retries)?))
             }
             _ => None,
         }

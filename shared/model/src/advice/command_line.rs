@@ -25,7 +25,10 @@ impl Action {
             Self::SetMemory { app, process, count, memory } => {
                 format!("scale {process}={count} --memory {memory} --app {app}")
             }
-            Self::SetVariable { app, name, .. } => format!("env set {}={value} --app {app}", quoted(name)),
+            Self::SetVariable { app, name, retries, .. } => {
+                let stage = if retries.is_some() { " --stage" } else { "" };
+                format!("env set {}={value}{stage} --app {app}", quoted(name))
+            }
             Self::SetSetting { app, key, .. } => format!("settings set {key}={value} --app {app}"),
             Self::RunJob { app, job } => format!("cron run {job} --app {app}"),
             Self::SyncGit { app } => format!("git sync --app {app}"),
@@ -62,7 +65,8 @@ impl Action {
             Self::CheckBackups => "backup check".to_owned(),
             Self::Unknown => "status".to_owned(),
         };
-        format!("pontoon {words}")
+        let retry = self.retried().map(|(app, _)| format!(" && pontoon deploy --retry --app {app}"));
+        format!("pontoon {words}{}", retry.unwrap_or_default())
     }
 }
 

@@ -137,6 +137,14 @@ impl Project {
         self.disk_used.zip(self.quota.disk).filter(|(used, most)| used > most)
     }
 
+    /// For one that is above its disk quota. It suggests half as much again, in whole gigabytes.
+    pub fn how_to_get_room(&self) -> crate::Advice {
+        let used = self.disk_used.unwrap_or_default().0;
+        let disk = Some(crate::MemoryBytes(used.saturating_add(used / 2).next_multiple_of(1 << 30)));
+        let raise = crate::Action::SetDiskQuota { project: self.name.clone(), quota: Quota { disk, ..self.quota } };
+        crate::advice!("delete files, such as the unused ones with `pontoon volume prune`, or run {}", raise)
+    }
+
     pub fn running_deploy(&self) -> Option<&ProjectDeploy> {
         self.deploy.as_ref().filter(|deploy| !deploy.is_over())
     }

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pontoon_model::{
-    Adoption, App, AppName, Deployment, Fate, Host, HostName, HostState, Phase, ProcessName, Servo, ServoId, SiteName,
-    Timestamp, VolumeAction,
+    Action, Adoption, Advice, App, AppName, Deployment, Fate, Host, HostName, HostState, Phase, ProcessName, Servo,
+    ServoId, SiteName, Timestamp, VolumeAction, advice,
 };
 
 pub use crate::apps::findings::NO_VOLUME as FINDING;
@@ -104,6 +104,12 @@ pub fn before_one_off(state: &State, app: &App, now: Timestamp) -> Option<StartV
 /// Why the app's data cannot be adopted now, although that is due.
 pub fn failure(state: &State, app: &App, now: Timestamp) -> Option<String> {
     (due(state, app, now)? == Due::Adoption).then(|| obstacle(state, app, now))?
+}
+
+/// For files that are in no volume.
+pub fn keep_or_dismiss(app: &AppName) -> Advice {
+    let adopt = Action::Adopt { app: app.clone(), prefer: None };
+    advice!("{} keeps them. If they do not matter, run `pontoon finding dismiss {FINDING}PATH --app {app}`", adopt)
 }
 
 fn automatic(app: &App) -> VolumeAction {

@@ -44,6 +44,7 @@ fn take(cluster: &mut Cluster, action: Offered) -> Option<()> {
         Offered::Detach { app, link, .. } => {
             cluster.send(ChangeLinks { app, set: [].into(), unset: vec![link], env: [].into(), stage: false })
         }
+        Offered::SetDiskQuota { project, quota } => cluster.send(SetQuota { project, quota }),
         Offered::MakeBackup => cluster.send(AskBackup {}),
         other => panic!("the model cannot take {other:?}"),
     }

@@ -12,7 +12,7 @@ mod metrics;
 pub(crate) mod overview;
 pub(crate) mod progress;
 mod pull_requests;
-mod releases;
+pub(crate) mod releases;
 mod retry;
 mod scaling;
 pub(crate) mod settings;

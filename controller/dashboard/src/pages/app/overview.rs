@@ -39,6 +39,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         outages::verdict(&api, &app),
     );
     let (status, usage, project) = (status?, usage.unwrap_or_default(), super::project_of(&row));
+    let staged = super::staged::notice(&api, &app).await?;
     let restart = Form::new(Endpoint::Restart, format!("/apps/{app}/restart"), "Restart").subject(&app);
     let page = Page::of_app(&app, Tab::Overview).action(html! { @if row.live.is_some() { (restart.dialog(&effect)) } });
     let deploy =
@@ -47,6 +48,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         (problems::draw(status.problem_details.iter().filter(|problem| problem.app.as_ref() == Some(&app))))
         (super::image::offers(status.image_updates.iter().filter(|other| **other == app)))
         (notices(Tone::Warning, traffic.settings.maintenance.then_some("Maintenance mode is on. It is turned off under Traffic.")))
+        (staged)
         (latest)
         (findings)
         div.card #summary {

@@ -106,20 +106,27 @@ fn with_data(app: &AppName) -> Markup {
         .dialog("The app and its PostgreSQL databases go back to just before a release command.")
 }
 
+/// Not "succeeded", which reads as if its release had gone live.
+pub(crate) fn build_badge(build: &Build) -> Markup {
+    if build.state == BuildState::Succeeded { badge(Tone::Good, "built") } else { build.state.badge() }
+}
+
 fn build_list(app: &AppName, builds: &[Build]) -> Markup {
-    List::new("builds", builds, |build| build.id.to_string()).table(&["Build", "State", "Runtime", "Release", "Started"], |build| {
-        html! {
-            th scope="row" { a href={ "/apps/" (app) "/builds/" (build.id.0) } { (build.id) } }
-            td.prose {
-                // Not "succeeded", which reads as if its release had gone live.
-                @if build.state == BuildState::Succeeded { (badge(Tone::Good, "built")) } @else { (build.state.badge()) }
-                @if let Some(reason) = &build.reason { p.hint { (message(reason)) } }
+    List::new("builds", builds, |build| build.id.to_string()).table(
+        &["Build", "State", "Runtime", "Release", "Started"],
+        |build| {
+            html! {
+                th scope="row" { a href={ "/apps/" (app) "/builds/" (build.id.0) } { (build.id) } }
+                td.prose {
+                    (build_badge(build))
+                    @if let Some(reason) = &build.reason { p.hint { (message(reason)) } }
+                }
+                td { (build.runtime) }
+                td { (or_dash(build.release)) }
+                td { (time(build.created_at)) }
             }
-            td { (build.runtime) }
-            td { (or_dash(build.release)) }
-            td { (time(build.created_at)) }
-        }
-    })
+        },
+    )
 }
 
 async fn roll_back(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

@@ -16,7 +16,8 @@ pub(crate) async fn notice(api: &Api, app: &AppName) -> Answer<Markup> {
     Ok(ui::notice(
         Tone::Warning,
         html! {
-            "The next release of " (app) " also gets these staged variables: " (staged.summary()) ". "
+            "These variables of " (app) " are staged: " (staged.summary()) ". Its servos and jobs get them with the "
+            "next release. "
             a href=(Tab::Variables.of(app)) { "Apply or discard them" }
         },
     ))

@@ -29,7 +29,7 @@ pub(crate) fn last(outage: &Outage) -> Markup {
                 " " strong { a href=(page_of(drill.operation)) { "The last drill failed" } " " (time(drill.at)) "." }
             }
         }
-        p { (ui::offer(Endpoint::StartDrill, page(&outage.site), "Run a drill")) }
+        @if !outage.is_down { p { (ui::offer(Endpoint::StartDrill, page(&outage.site), "Run a drill")) } }
     }
 }
 

@@ -58,9 +58,19 @@ pub(super) fn draw(outage: &Outage) -> Markup {
             }
         }
     });
-    let content = html! { (gaps) (notices(Tone::Good, outage.gaps.is_empty().then(|| format!("Everything goes on; {SURVIVES}")))) };
+    let all_well = outage.gaps.is_empty().then(|| format!("Everything goes on; {}", cost_without_gaps(outage)));
+    let content = html! { (gaps) (notices(Tone::Good, all_well)) };
     let what = outage.host.as_ref().map_or(outage.site.as_str(), |host| host.as_str());
     card(&if outage.is_down { format!("{what} has failed") } else { format!("If {what} fails") }).show(content)
+}
+
+/// Only a host that is up reports what its servos have written.
+pub(crate) fn cost_without_gaps(outage: &Outage) -> &'static str {
+    if outage.is_down {
+        "only files outside volumes, and those that were set aside, are out of reach."
+    } else {
+        SURVIVES
+    }
 }
 
 fn remedy(gap: &Gap) -> Markup {

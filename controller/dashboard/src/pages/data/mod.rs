@@ -136,6 +136,8 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         (links)
         (restore::draw(&data, own, &hosts, is_lost, deleted.is_some()))
         @if let Some(own) = own { (transfer::dumps(own)) }
-        (volumes::draw(&data, &hosts, own.is_some(), is_lost))
+        @if deleted.is_none() || !data.volumes.is_empty() || !data.leftovers.is_empty() {
+            (volumes::draw(&data, &hosts, own.is_some() || deleted.is_some(), is_lost))
+        }
     }))
 }

@@ -58,7 +58,7 @@ pub(super) fn draw(data: &AppData, own: Option<&Service>, standby: Option<&Servi
     let forbidden = button
         .0
         .is_empty()
-        .then_some("Your role does not allow that. Ask an admin of its project, since other ways lose more.");
+        .then_some("Your role does not allow that. Ask someone who may, since other ways lose more.");
     let replica = data.replica.as_ref().filter(|replica| replica.synced_at.is_some());
     let absent = replica.and_then(|replica| replica.host.as_ref()).filter(|host| !volumes::may_be_up(hosts, host));
     let absent = absent.map(|host| {

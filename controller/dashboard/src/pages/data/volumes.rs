@@ -35,7 +35,11 @@ pub(super) fn task(data: &AppData) -> Markup {
         @if let Some(task) = &data.task {
             li data-key=(task.id) {
                 (badge(Tone::Busy, "running"))
-                div { (task.action) @if task.halted { "; the app is stopped meanwhile" } }
+                div {
+                    (task.action)
+                    @if task.action == VolumeAction::Destroy { ", after which " (data.app) " is destroyed" }
+                    @if task.halted { "; the app is stopped meanwhile" }
+                }
                 (action(Endpoint::CancelVolumeTask, &data.app, "cancel", "Cancel the task").ask("The volumes stay as they were."))
             }
         }

@@ -191,7 +191,7 @@ fn verdict(outage: &Outage) -> Markup {
     let link = if loses_nothing { "Details" } else { "What to do" };
     let content = html! {
         strong { @if outage.is_down { "It has failed: " } @else { "If this fails: " } }
-        @if outage.gaps.is_empty() { (outages::SURVIVES) }
+        @if outage.gaps.is_empty() { (outages::cost_without_gaps(outage)) }
         @else {
             @if loses_nothing { "no data is lost; " }
             (affected(outage)) " "

@@ -8,6 +8,7 @@ use pontoon_api::list::ListQuery;
 use pontoon_api::query::AppQuery;
 use pontoon_api::{Build, Status};
 
+use crate::pages::app::releases::build_badge;
 use crate::pages::prelude::*;
 
 /// How many builds it shows.
@@ -47,7 +48,7 @@ fn recent(builds: &[Build]) -> Markup {
             tr data-key=(build.id) {
                 th scope="row" { (ui::app_link(&build.app)) }
                 td { a href={ "/apps/" (build.app) "/builds/" (build.id.0) } { (time(build.created_at)) } }
-                td { (build.state.badge()) }
+                td { (build_badge(build)) }
                 td { (or_dash(build.release)) }
             }
         }

@@ -5,11 +5,13 @@ pub(crate) mod settings;
 
 use pontoon_api::escaped::Escaped;
 use pontoon_api::git_sync::GitStatus;
+use pontoon_api::problems::ProblemKind;
 use pontoon_api::projects::{NamedProject, Project, ProjectDeploy};
 use pontoon_api::states::ProjectDeployState;
 use pontoon_model::{MemoryBytes, ProjectName};
 
 use crate::pages::app::git;
+use crate::pages::home::problems;
 use crate::pages::prelude::*;
 
 pub(super) fn routes() -> Routes {
@@ -61,6 +63,11 @@ async fn show(api: Api, Path(name): Path<ProjectName>) -> Answer<Markup> {
     let project = api.send(call::show_project(&name)).await?;
     let (members, settings) = try_join!(members::draw(&api, &name), settings::draw(&api, &project))?;
     let git = git_status(&api, &project).await;
+    let problems = api.send(call::show_status()).await?.problem_details;
+    let own = problems.iter().filter(|problem| {
+        let is_of_project = matches!(problem.kind, ProblemKind::ProjectDiskFull | ProblemKind::ProjectNetworkOpen);
+        is_of_project && problem.subject == name.as_str()
+    });
     let is_running = project.deploy.as_ref().is_some_and(|deploy| deploy.state == ProjectDeployState::Running);
     let deploy = match &project.template {
         Some(one) => ui::offer(
@@ -83,6 +90,7 @@ async fn show(api: Api, Path(name): Path<ProjectName>) -> Answer<Markup> {
         .action(deploy)
         .busy(is_running || git.as_ref().is_some_and(|(_, status)| git::is_busy(status)))
         .show(html! {
+            (problems::draw(own))
             @if let Some(deploy) = &project.deploy { (steps(&name, deploy)) }
             (apps(&project))
             @if let Some((name, status)) = &git { (git::cards(name, status)) }

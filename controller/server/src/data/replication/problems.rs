@@ -91,7 +91,7 @@ fn no_failover(members: Members<'_>) -> Option<Problem> {
         if let Some(primary) = members.row.primary().filter(|_| members.row.term.protection.has_single_copy()) {
             causes.insert(0, format!("there is only one copy of its new commits, on {}", primary.host));
         }
-        let message = format!("it could not fail over now: {}", causes.join(", "));
+        let message = format!("it could not fail over now: {}", causes.join("; "));
         let problem = Problem::of_app(Warning, Kind::FailoverImpossible, app, message);
         let is_one_away = members.all().any(|(_, member)| member.away_since.is_some());
         let replaced = if is_one_away { "; a member that stays away for 30 minutes is replaced" } else { "" };

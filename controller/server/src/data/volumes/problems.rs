@@ -35,7 +35,7 @@ pub(crate) fn all(state: &State, app: &App, reported: &[Volume], now: Timestamp)
         snapshot_missing(state, owner),
         replica_behind(state, owner, now),
         replica_unusable(state, row, now),
-        state.copies_of(owner).and_then(|copies| writes_lost(&copies.leftovers, owner)),
+        state.copies_of(owner).and_then(|copies| writes_lost(state, &copies.leftovers, owner)),
         no_remote_snapshot(state, row),
         test_restore_failed(state, owner),
         archive_failing(state, owner),
@@ -188,7 +188,7 @@ fn replica_unusable(state: &State, VolumesRow { app, host, .. }: &VolumesRow, no
 }
 
 /// Until somebody has pruned the files that have them.
-fn writes_lost(leftovers: &[Leftover], app: &AppName) -> Option<Problem> {
+fn writes_lost(state: &State, leftovers: &[Leftover], app: &AppName) -> Option<Problem> {
     let kept = leftovers.iter().filter(|one| one.delete_at.is_none());
     let lacking = Vec::from_iter(kept.filter_map(|one| Some((one.has_writes_after?, one))));
     let (_, newest) = lacking.last()?;
@@ -202,6 +202,15 @@ fn writes_lost(leftovers: &[Leftover], app: &AppName) -> Option<Problem> {
         (from, one.since, &one.location.place) == (other_from, other.since, &other.location.place)
     });
     let message = format!("it may lack what it wrote {}", Vec::from_iter(failovers.map(describe)).join(", and "));
+    let problem = Problem::of_app(Warning, Kind::WritesLost, app, message);
+    if let Place::Host(host) = &newest.location.place
+        && state.host(host).is_none_or(|row| row.state == HostState::Lost)
+    {
+        let prune = Action::Prune { app: app.clone() };
+        return Some(
+            problem.next_step(advice!("bring {host} back to get those files, or else give them up with {}", prune)),
+        );
+    }
     let mut step = advice!(
         "those folders are in the agent's data folder: fetch what you need with `scp`, and then run {}",
         Action::Prune { app: app.clone() }
@@ -211,7 +220,7 @@ fn writes_lost(leftovers: &[Leftover], app: &AppName) -> Option<Problem> {
             Action::Restore { app: app.clone(), snapshot: number, to: RestoreTo::Snapshot, time: newest.since };
         step = step.and(advice!(". To go on with the newest of them instead, run {}", restore));
     }
-    Some(Problem::of_app(Warning, Kind::WritesLost, app, message).next_step(step))
+    Some(problem.next_step(step))
 }
 
 /// With a backup target, the problems of a rescue take its place.
@@ -299,7 +308,8 @@ mod tests {
             written: None,
             has_writes_after: Some(Timestamp(number * 60_000 - 30_000)),
         };
-        let problem = format!("{:?}", writes_lost(&[leftover(1), leftover(2)], &"shop".parse().unwrap()).unwrap());
+        let problem =
+            writes_lost(&State::default(), &[leftover(1), leftover(2)], &"shop".parse().unwrap()).unwrap().to_string();
         assert!(problem.contains("volumes/shop/data.1") && problem.contains("volumes/shop/data.2"), "{problem}");
         assert!(!problem.contains("restore"), "they have no number: {problem}");
     }

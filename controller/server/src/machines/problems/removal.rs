@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use pontoon_api::problems::{Problem, ProblemKind};
 use pontoon_core::State;
 use pontoon_core::data::recovery;
-use pontoon_model::{Action, HostName, MachineRole, advice};
+use pontoon_model::{Action, AppName, HostName, Leftover, MachineRole, Place, advice};
 
 fn silent_role(kind: ProblemKind) -> Option<MachineRole> {
     match kind {
@@ -25,15 +25,26 @@ pub(crate) fn offer(state: &State, problems: &mut [Problem]) {
         let own = state.trust().machines().filter(|machine| machine.name == problem.subject);
         let roles = BTreeSet::from_iter(own.map(|machine| machine.role));
         let is_down = !roles.is_empty() && roles.iter().all(|role| down.contains(&(*role, problem.subject.clone())));
-        if is_down && !has_needed_data(state, &name) {
-            let (step, remove) = (problem.next_step.take().unwrap_or_default(), Action::RemoveMachine { name, roles });
-            problem.advise(advice!("{step}. If its machine is gone for good, run {}", remove));
+        if !is_down {
+            continue;
         }
+        let step = problem.next_step.take().unwrap_or_default();
+        if let Some(app) = app_that_needs(state, &name) {
+            problem.advise(format!("{step}. Its machine can be removed once {app} no longer needs the data on it"));
+            continue;
+        }
+        let remove = Action::RemoveMachine { has_files_of: set_aside_on(state, &name), name, roles };
+        problem.advise(advice!("{step}. If its machine is gone for good, run {}", remove));
     }
 }
 
-fn has_needed_data(state: &State, host: &HostName) -> bool {
+fn set_aside_on(state: &State, host: &HostName) -> BTreeSet<AppName> {
+    let is_kept_there = |one: &Leftover| one.delete_at.is_none() && one.location.place == Place::Host(host.clone());
+    state.copies().filter(|row| row.copies.leftovers.iter().any(is_kept_there)).map(|row| row.app.clone()).collect()
+}
+
+fn app_that_needs<'a>(state: &'a State, host: &HostName) -> Option<&'a AppName> {
     let mut in_use =
         state.volumes().filter(|row| !row.volumes.is_empty() && state.releases_with_volumes(&row.app).next().is_some());
-    in_use.any(|row| row.host == *host || recovery::absent_replica(state, row) == Some(host))
+    in_use.find(|row| row.host == *host || recovery::absent_replica(state, row) == Some(host)).map(|row| &row.app)
 }

@@ -96,8 +96,10 @@ pub(super) fn how_to_get(case: &Case<'_>, variable: &str) -> Option<Advice> {
     let (_, kind) = kinds.into_iter().find(|(name, _)| *name == variable)?;
     let (app, variable) = (&case.app.name, variable.to_owned());
     let name = format!("{app}-{kind}").parse().ok().filter(|name| case.state.app(name).is_none())?;
-    let set = Action::SetVariable { app: app.clone(), name: variable.clone(), value: None };
-    let create = Action::CreateDatabase { app: app.clone(), name, engine: kind.to_owned(), variable };
+    let set = case.set_variable(&variable);
+    // Only a first build waits for a database.
+    let retries = case.to_retry().filter(|_| case.app.live.is_none());
+    let create = Action::CreateDatabase { app: app.clone(), name, engine: kind.to_owned(), variable, retries };
     Some(advice!("Create the database with {}, or set the variable with {}", create, set))
 }
 

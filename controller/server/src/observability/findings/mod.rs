@@ -17,7 +17,7 @@ use pontoon_api::states::FindingCode;
 use pontoon_core::data::adoption;
 use pontoon_core::{State, command, level};
 use pontoon_model::{
-    Action, Advice, App, AppName, Deployment, Phase, Release, Servo, ServoStatus, SettingKey, Timestamp,
+    Action, Advice, App, AppName, BuildId, Deployment, Phase, Release, Servo, ServoStatus, SettingKey, Timestamp,
 };
 use pontoon_proto::ReportedUsage;
 use pontoon_proto::observed::{Observed, Symptom};
@@ -169,6 +169,14 @@ impl Case<'_> {
     /// Without a `value`, a person has to supply it.
     fn set(&self, key: SettingKey, value: Option<&str>) -> Action {
         Action::SetSetting { app: self.app.name.clone(), key, value: value.map(str::to_owned) }
+    }
+
+    fn set_variable(&self, name: &str) -> Action {
+        Action::SetVariable { app: self.app.name.clone(), name: name.to_owned(), value: None, retries: self.to_retry() }
+    }
+
+    fn to_retry(&self) -> Option<BuildId> {
+        self.state.failed_deploy(&self.app.name).filter(|build| self.state.can_retry(build)).map(|build| build.id)
     }
 
     /// A name that none of the app's volumes has.

@@ -8,7 +8,7 @@ use pontoon_api::states::FindingCode as Code;
 use pontoon_core::state::host_names::default_host;
 use pontoon_core::traffic::certificates;
 use pontoon_kit::shell::quoted;
-use pontoon_model::{Action, Advice, SettingKey, advice};
+use pontoon_model::{Advice, SettingKey, advice};
 use pontoon_proto::observed::{OTHER_VERSIONS, Symptom};
 
 use super::{Case, databases, finding};
@@ -85,7 +85,7 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
         }
         Symptom::MissingVariable { name } if case.app.env.contains_key(name) => return None,
         Symptom::MissingVariable { name } => {
-            let set = Action::SetVariable { app: case.app.name.clone(), name: name.clone(), value: None };
+            let set = case.set_variable(name);
             let set = || advice!("Set it with {}", set);
             missing(Code::MissingVariable, "variable", name, databases::how_to_get(case, name).unwrap_or_else(set))
         }

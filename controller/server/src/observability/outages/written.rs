@@ -7,7 +7,7 @@ use pontoon_api::problems::Severity::Critical;
 use pontoon_api::states::GapKind;
 use pontoon_core::State;
 use pontoon_core::data::adoption;
-use pontoon_model::{Action, AppName, HostName, advice, list_paths};
+use pontoon_model::{AppName, HostName, list_paths};
 use pontoon_proto::ReportedUsage;
 
 use super::gap;
@@ -40,8 +40,6 @@ impl WrittenFiles {
 
 fn lost_files(app: &AppName, paths: &str) -> Gap {
     let message = format!("{app} loses the files that it has written to {paths}, which are in no volume");
-    let (adopt, finding) = (Action::Adopt { app: app.clone(), prefer: None }, adoption::FINDING);
-    let step = advice!("{} keeps them in one; or dismiss the finding {finding}PATH if they do not matter", adopt);
-    let gap = gap(GapKind::Data, Critical, app, message).next_step(Some(step));
+    let gap = gap(GapKind::Data, Critical, app, message).next_step(Some(adoption::keep_or_dismiss(app)));
     Gap { loses_writes: true, loses_writes_since: Some(0), ..gap }
 }

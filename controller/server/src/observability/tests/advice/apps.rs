@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pontoon_core::command::*;
+use pontoon_core::level;
 use pontoon_model::git::{Attempt, Check, GitRemote, GitSource, Outcome, Part};
 use pontoon_model::*;
 use pontoon_proto::observed::Observed;
@@ -17,8 +18,11 @@ pub(super) fn all_hosts_are_drained(scene: &mut Scene) {
 }
 
 /// As after an upgrade, which leaves the project `default` open.
+/// Only a cluster that had apps at an earlier level has one.
 pub(super) fn a_network_is_open(scene: &mut Scene) {
+    scene.start_anew_at(level::SAFE_DEFAULTS - 1);
     scene.deploy_with_volume();
+    scene.run(RaiseFeatureLevel { to: level::SAFE_DEFAULTS });
 }
 
 pub(super) fn a_project_is_above_its_quota(scene: &mut Scene) {
@@ -131,7 +135,7 @@ pub(super) fn a_commit_fails(scene: &mut Scene) {
 pub(super) fn an_order_keeps_failing(scene: &mut Scene) {
     const HOST: &str = "shop.example.org";
     scene.deploy();
-    let (directory, (email, authority, external, except)) = ("https://ca.example.org".into(), Default::default());
+    let (directory, (email, authority, external, except)) = ("https://ca.example.org/dir".into(), Default::default());
     scene.apply(SetAcme { settings: Some(AcmeSettings { directory, email, authority, external, except }) });
     scene.apply(AddDomain::new(shop(), parsed(HOST)));
     let (at, next_try) = (scene.sim.now, scene.sim.now.plus(Duration::from_hours(6)));

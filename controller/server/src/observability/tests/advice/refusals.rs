@@ -15,6 +15,7 @@ async fn each_obstacle_to_a_removal_is_lifted_by_its_action_before_a_name_is_typ
     let mut scene = Scene::start().await;
     scene.create_database();
     scene.apply(ProtectApp { app: db(), is_protected: true });
+    scene.apply(AdoptSealingKey { follows: None, id: SealingKeyId(1) });
     let mut titles = Vec::new();
     for _ in 0..2 {
         let page = scene.page(TOKEN, "/apps/db/settings").await;
@@ -46,6 +47,29 @@ async fn the_lock_of_a_project_is_lifted_by_the_action_of_its_refusal() {
     scene.take(&refusal.actions[0]).await;
     scene.publish();
     assert_eq!(scene.api.run(destroy()).await.0, 200);
+}
+
+#[tokio::test]
+async fn no_undo_is_offered_while_the_replaced_data_is_on_a_lost_host() {
+    let mut scene = Scene::start().await;
+    volumes::only_a_snapshot_is_left(&mut scene);
+    let snapshot = scene.sim.state.copies_of(&shop()).unwrap().snapshots.last().unwrap().number;
+    scene.run_task(&shop(), VolumeAction::restore(snapshot, None));
+    scene.publish();
+    let operations: Vec<Operation> = from_json(scene.api.run(call::list_operations(&AppQuery::ALL)).await.1);
+    let restore = operations.iter().find(|one| !one.undo.is_empty()).unwrap();
+    assert!(restore.actions.is_empty() && restore.undo[0].contains("only if that returns"), "{restore:?}");
+}
+
+#[tokio::test]
+async fn a_setting_that_the_file_overrides_is_not_offered() {
+    let mut scene = Scene::start().await;
+    scene.deploy_with(|settings| {
+        settings.effective =
+            [(SettingKey::Port, Setting { value: "80".into(), origin: SettingOrigin::Manifest })].into();
+    });
+    let is_offered = |key| scene.sim.state.would_accept(&Action::SetSetting { app: shop(), key, value: None });
+    assert_eq!([SettingKey::Port, SettingKey::Health].map(is_offered), [false, true]);
 }
 
 #[tokio::test]

@@ -41,13 +41,18 @@ pub(super) fn db() -> AppName {
 
 impl Scene {
     pub(super) async fn start() -> Self {
-        let (mut sim, copy) = (Cluster::new(level::NEWEST), StateCopy::of(State::default()));
-        // Ahead of the clock of the handlers, which then go by the time of the state.
-        sim.now = Timestamp(pontoon_kit::clock::unix_millis()).plus(Duration::from_hours(1));
+        let (sim, copy) = (Cluster::default(), StateCopy::of(State::default()));
         let api = Fixture::around(&copy).await;
         let mut scene = Self { sim, api, copy, after_action: |_| (), is_ended_only_by_first_action: false };
-        scene.add_token(TOKEN, "admin");
+        scene.start_anew_at(level::NEWEST);
         scene
+    }
+
+    pub(super) fn start_anew_at(&mut self, level: u32) {
+        self.sim = Cluster::new(level);
+        // Ahead of the clock of the handlers, which then go by the time of the state.
+        self.sim.now = Timestamp(pontoon_kit::clock::unix_millis()).plus(Duration::from_hours(1));
+        self.add_token(TOKEN, "admin");
     }
 
     pub(super) fn add_token(&mut self, token: &str, scope: &str) {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use pontoon_core::command::*;
 use pontoon_core::data::older_volumes::Holder;
+use pontoon_core::data::volume_replica;
 use pontoon_core::data::volumes::standby_host;
 use pontoon_core::operations::steps::{self, NewService};
 use pontoon_model::*;
@@ -79,7 +80,8 @@ pub(super) fn an_adoption_fails(scene: &mut Scene) {
     scene.deploy();
     scene.sim.write_outside(&scene.servos()[0], ("/app/uploads", false));
     scene.sim.fails_next_task = true;
-    scene.run(Restart { app: shop() });
+    let host = scene.sim.containers().next().unwrap().0.clone();
+    scene.run(DrainHost { host, drain: true });
 }
 
 /// Nothing adopts the files of an app with several servos.
@@ -121,7 +123,13 @@ pub(super) fn the_dump_of_an_image_cannot_be_loaded(scene: &mut Scene) {
 }
 
 pub(super) fn a_host_returns_after_a_restore(scene: &mut Scene) {
-    only_a_snapshot_is_left(scene);
+    scene.deploy_with_volume();
+    scene.run(SetVolumeReplica { app: shop(), replica: Some(Failover::Manual) });
+    let replica = volume_replica::current(&scene.sim.state, &shop()).unwrap().host.clone();
+    scene.sim.agents.remove(&replica);
+    scene.sim.settle();
+    scene.run_task(&shop(), VolumeAction::Snapshot);
+    scene.lose_host_of(&shop());
     let snapshot = scene.sim.state.copies_of(&shop()).unwrap().snapshots.last().unwrap().number;
     scene.run_task(&shop(), VolumeAction::restore(snapshot, None));
     scene.sim.start_machines();
