@@ -163,9 +163,9 @@ def preview_and_rollback(visitor: Visitor, folder: str, name: str) -> None:
     visitor.sees("Saved meanwhile: 10")
     visitor.send("Set share v6")
     visitor.sees("20%")
-    for button in ["Promote v6", "Roll back to v1"]:
+    for button, state in [("Promote v6", "Deployed"), ("Roll back to v1", "Rolled back")]:
         visitor.in_dialog(button)
-        visitor.until("Deployed")
+        visitor.until(state)
         visitor.press("link", "Releases")
     visitor.sees("v7 live rollback to v1")
     # Only servos that are gone have printed it.

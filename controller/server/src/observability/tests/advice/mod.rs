@@ -10,6 +10,7 @@ mod volumes;
 use std::collections::BTreeSet;
 
 use pontoon_api::problems::ProblemKind as Kind;
+use pontoon_api::states::FindingCode;
 use scene::Scene;
 
 /// They need real machines, and `testbed/tests/advice.rs` has them.
@@ -84,6 +85,17 @@ async fn follow(kind: Kind, cause: fn(&mut Scene)) {
             return;
         }
     }
+}
+
+/// The other findings need real apps, and `testbed/tests/advice.rs` has them.
+#[tokio::test]
+async fn more_memory_ends_the_finding_of_a_killed_servo() {
+    let mut scene = Scene::start().await;
+    apps::a_servo_is_killed_for_its_memory(&mut scene);
+    let finding = scene.findings().await.remove(0);
+    assert_eq!(finding.code, FindingCode::LowMemory);
+    scene.take(&finding.actions[0]).await;
+    assert_eq!(scene.findings().await, []);
 }
 
 #[test]

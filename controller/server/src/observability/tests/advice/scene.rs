@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http::{Request, StatusCode};
+use pontoon_api::apps::findings::{Finding, Findings};
 use pontoon_api::problems::Problem;
 use pontoon_api::{Offer, Status, call};
 use pontoon_core::command::*;
@@ -145,6 +146,11 @@ impl Scene {
         problems
             .extend(outages::problems::find(&self.sim.state, &reports, &Resolved::default(), self.sim.now).unwrap());
         problems
+    }
+
+    pub(super) async fn findings(&mut self) -> Vec<Finding> {
+        self.publish();
+        from_json::<Findings>(self.api.run(call::show_findings(&shop())).await.1).findings
     }
 
     pub(super) async fn page(&mut self, token: &str, path: &str) -> String {
