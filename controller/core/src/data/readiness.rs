@@ -135,7 +135,7 @@ fn kit(row: &BackupsRow) -> RescuePart {
     let verdict = match row.kit_saved_at {
         Some(_) => Verdict::STORED,
         None => Verdict::new(Missing, "nobody has confirmed that it is saved outside the cluster").next_step(
-            "keep what `pontoon backup kit` prints outside the cluster, then run `pontoon backup kit --saved`",
+            "get it with `pontoon backup kit`, keep it outside the cluster, then run `pontoon backup kit --saved`",
         ),
     };
     verdict.about(Kind::Kit, None)

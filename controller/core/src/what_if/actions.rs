@@ -6,15 +6,15 @@ use crate::level;
 use crate::state::State;
 
 impl State {
-    /// Why the setting of an action could not take effect.
-    pub fn obstacle_to_setting(&self, action: &Action) -> Option<String> {
+    /// Where to change the setting of an action instead, if the action could not do that.
+    pub fn source_of_setting(&self, action: &Action) -> Option<&'static str> {
         let Action::SetSetting { app, key, .. } = action else { return None };
-        if let Err(refusal) = self.check_takes_settings(self.app(app)?) {
-            return Some(refusal.message);
+        if self.check_takes_settings(self.app(app)?).is_err() {
+            return Some("the file that defines the app");
         }
         let failed = self.failed_deploy(app).map(|build| &build.settings);
         let used = failed.or_else(|| Some(&self.live_release(app)?.settings))?.effective.get(key)?;
-        (used.origin == SettingOrigin::Manifest).then(|| format!("its pontoon.toml sets {key}, so change that there"))
+        (used.origin == SettingOrigin::Manifest).then_some("the app's pontoon.toml")
     }
 
     /// For settings, and for tasks on volumes. Whoever words another action has checked it.
@@ -30,7 +30,7 @@ impl State {
                 return !self.host_is(&row.host, HostState::Lost) || self.replicated(app).is_some();
             }
             _ if let Some((app, task)) = action.volume_task() => (self.data_owner(app), task),
-            _ => return self.obstacle_to_setting(action).is_none(),
+            _ => return self.source_of_setting(action).is_none(),
         };
         self.check_task_is_free(owner, &task).is_ok() && self.checked_action(owner, &task).is_ok()
     }

@@ -91,6 +91,10 @@ async fn side_effects(api: &Api, action: &Action) -> Answer<Markup> {
         Action::Restart { app } | Action::SetMemory { app, .. } => {
             html! { p { (message(&super::app::restart_effect(api, app).await?)) } }
         }
+        Action::Prune { app } => {
+            let unused = api.send(call::show_data(app)).await?.leftovers;
+            html! { ul { @for one in unused { li { code { (one.location.path) } " on " (one.location.place) ": " (one.why) } } } }
+        }
         Action::Restore { app, snapshot, .. } => {
             let data = api.send(call::show_data(app)).await?;
             notices(Tone::Warning, data.downgrade(&data, *snapshot).map(|downgrade| format!("This {downgrade}.")))

@@ -42,7 +42,7 @@ const CONTROLS: &[(&str, &str, Place)] = &[
     ("autoscale", "", App(Tab::Scaling)),
     ("backup check", "", Page(Section::Backups)),
     ("backup create", "", Page(Section::Backups)),
-    ("backup kit", "Recovery kit", Page(Section::Backups)),
+    ("backup kit", "Show the kit", Page(Section::Backups)),
     ("backup list", "", Path("/backups/stored", "Stored backups")),
     ("backup off", "", Page(Section::Backups)),
     ("backup set", "", Page(Section::Backups)),
@@ -170,7 +170,8 @@ const CONTROLS: &[(&str, &str, Place)] = &[
 ];
 
 /// Arguments that say which control of a page is meant.
-const SETTINGS: [(&str, &str); 1] = [("own_failover=on", "Its DNS or proxy fails over by itself")];
+const SETTINGS: [(&str, &str); 2] =
+    [("own_failover=on", "Its DNS or proxy fails over by itself"), ("--saved", "I have saved it")];
 
 /// No page does what a command does with one of these.
 const ONLY_IN_TERMINAL: [&str; 4] = ["--into", "--help", "--scripts-only", "--cluster"];

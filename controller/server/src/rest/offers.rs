@@ -4,8 +4,8 @@ use axum::response::Response;
 use pontoon_api::actions::{needs_admin_of_project, requests};
 use pontoon_api::{Needs, Offer};
 use pontoon_core::State;
-use pontoon_model::Action;
 use pontoon_model::accounts::Role;
+use pontoon_model::{Action, ProjectName};
 
 use super::caller::Caller;
 use super::error::ApiError;
@@ -13,13 +13,15 @@ use super::error::ApiError;
 impl Caller {
     /// Keeps the `offers` that the caller can take now. If it may not take one, their `text` says whom to ask.
     pub(crate) fn restrict(&self, state: &State, offers: &mut Vec<Offer>, text: &mut String) {
-        if let Some(why) = offers.iter().find_map(|offer| state.obstacle_to_setting(&offer.action)) {
-            *text += &format!("; but {why}");
+        for Offer { action, .. } in offers.iter() {
+            if let Some(source) = state.source_of_setting(action) {
+                *text = text.replace(&action.to_string(), source);
+            }
         }
         offers.retain(|offer| state.would_accept(&offer.action));
         let forbidden = Vec::from_iter(offers.extract_if(.., |offer| !self.may_take(state, &offer.action)));
         if let Some(first) = forbidden.first() {
-            *text += &format!("; ask {} to do that", whom_to_ask(state, &first.action));
+            *text += &format!(". For “{}”, ask {}", first.title, whom_to_ask(state, &first.action));
         }
     }
 
@@ -29,6 +31,7 @@ impl Caller {
         self.is_admin()
             || (requests(action).iter().all(|request| may_send(request.endpoint().needs(), request.target()))
                 && action.app().is_none_or(has_role)
+                && !creates_in_default_project(state, action)
                 && action.project().is_none_or(|project| self.check_role(project, Role::Admin).is_ok()))
     }
 
@@ -40,12 +43,18 @@ impl Caller {
     }
 }
 
+/// That project has no quota, so only admins of the cluster create apps there.
+fn creates_in_default_project(state: &State, action: &Action) -> bool {
+    let Action::CreateDatabase { app, .. } = action else { return false };
+    state.owning_project(app) == Some(ProjectName::of_other_apps())
+}
+
 fn whom_to_ask(state: &State, action: &Action) -> String {
     let needs = Vec::from_iter(requests(action).iter().map(|request| request.endpoint().needs()));
     let project = action.project().cloned().or_else(|| state.owning_project(action.app()?));
     let needs_admin =
         needs_admin_of_project(action) || needs.iter().any(|one| matches!(one, Needs::AdminApp | Needs::ProjectAdmin));
-    match project.filter(|_| !needs.contains(&Needs::Admin)) {
+    match project.filter(|_| !needs.contains(&Needs::Admin) && !creates_in_default_project(state, action)) {
         None => "an admin of the cluster".to_owned(),
         Some(project) if needs_admin => format!("an admin of the project {project}"),
         Some(project) => format!("a developer of the project {project}"),

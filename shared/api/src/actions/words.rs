@@ -144,8 +144,8 @@ fn effect_on_data(action: &Action, app: &AppName) -> String {
             format!("{app} goes on without its later writes. A replica is set aside, and snapshots expire as usual.")
         }
         Action::Prune { .. } => format!(
-            "All files of {app} that were set aside are deleted, after 48 hours in the trash. After a failover or a \
-             restore, they may be the only copy of the writes that it left out. Snapshots are kept."
+            "All files of {app} that were set aside are deleted, after 48 hours in the trash. They may be the only \
+             copy of what it wrote before a restart, a failover or a restore. Snapshots are kept."
         ),
         Action::Restore { time, .. } => format!(
             "{app} restarts with its data of {}, without what was written since. Its current files are set aside.",

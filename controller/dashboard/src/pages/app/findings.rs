@@ -1,8 +1,11 @@
 //! What was seen to be wrong with an app, on its first page and on those of its deploys.
 
 use pontoon_api::apps::findings::Dismissal;
+use pontoon_api::states::FindingCode;
 
 use crate::pages::prelude::*;
+
+const NOT_KEPT: &str = "These files are then no longer kept: each deploy and restart deletes them.";
 
 pub(super) fn routes() -> Routes {
     vec![("/apps/{app}/findings", post(dismiss))]
@@ -24,7 +27,11 @@ pub(super) async fn show(api: &Api, app: &AppName) -> Answer<Markup> {
                 p.hint { (finding.code) }
                 p { strong { (message(&finding.evidence)) } }
                 p { (advice(&finding.fix, &finding.actions)) }
-                div.actions { (actions::buttons(&finding.actions)) (button("Dismiss", &finding.id, true)) }
+                div.actions {
+                    (actions::buttons(&finding.actions))
+                    @let dismiss = button("Dismiss", &finding.id, true);
+                    @if finding.code == FindingCode::NoVolume { (dismiss.ask(NOT_KEPT)) } @else { (dismiss) }
+                }
             }))
         }
         @if !found.dismissed.is_empty() {

@@ -1,9 +1,9 @@
 //! An app's volumes, their replica, and the tasks that work on them.
 
-use pontoon_api::Host;
 use pontoon_api::data::volumes::{AppData, Prune, Replica, StreamState};
 use pontoon_api::states::HostState;
-use pontoon_model::{HostName, Takeover, VolumeAction};
+use pontoon_api::{Host, Offer};
+use pontoon_model::{Action, HostName, Takeover, VolumeAction};
 
 use super::action;
 use crate::pages::prelude::*;
@@ -199,7 +199,7 @@ fn leftovers(data: &AppData) -> Markup {
     card("Unused files")
         .action(
             action(Endpoint::PruneVolumes, &data.app, "prune", "Delete these files")
-                .ask("All listed folders are deleted, after 48 hours in the trash. After a failover or a restore, they may be the only copy of the writes that it left out. Snapshots are kept."),
+                .ask(Offer::from(Action::Prune { app: data.app.clone() }).effect),
         )
         .show(list)
 }

@@ -166,7 +166,8 @@ fn how_to_run_migrations(case: &Case<'_>) -> Advice {
         ),
         (None, Some(_), _) => advice!("Run the app's migrations before each release: {}", release),
         (None, None, Some(Attached { service, .. })) => advice!(
-            "Run the app's migrations with {}, or load its schema with `pontoon db connect {service} <FILE`",
+            "Run the app's migrations with {}. If {service} is empty, you can also load its schema with \
+             `pontoon db import {service} FILE`",
             release
         ),
         (None, None, None) if is_held_back => advice!("Run the app's migrations before each release: {}", release),

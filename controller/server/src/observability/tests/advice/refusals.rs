@@ -102,13 +102,13 @@ async fn who_may_not_take_an_action_learns_whom_to_ask() {
         let page = scene.page(&token, "/").await;
         let status: Status = from_json(scene.api.ask("GET", "/v1/status", Some(&token), None, HERE).await.body);
         let problem = status.problem_details.iter().find(|one| one.message.contains("snapshot failed")).unwrap();
-        let asks = problem.to_string().ends_with("; ask a developer of the project default to do that");
+        let asks = problem.to_string().ends_with("”, ask a developer of the project default");
         assert_eq!([!problem.actions.is_empty(), !asks, page.contains("/action?")], [is_offered; 3], "{scope}");
         assert!(status.problems.contains(&problem.to_string()) && !page.contains("<code>pontoon volume"), "{page}");
     }
     let token = Some("a-token-with-the-scope-deploy-shop");
     let refused = scene.api.ask("DELETE", "/v1/apps/shop/volumes/data", token, None, HERE).await;
-    assert!(refused.message().ends_with("ask an admin of the project default to do that"), "{}", refused.body);
+    assert!(refused.message().ends_with("ask an admin of the project default"), "{}", refused.body);
     assert_eq!(refused.body["error"].get("actions"), None);
 }
 
