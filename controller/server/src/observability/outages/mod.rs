@@ -164,12 +164,16 @@ fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Fai
         }),
         _ => gaps.extend(domains::gaps(state, reports, names, failure)),
     }
-    let effects = outage::effects(state, &outage, now);
+    let (effects, drained) = (outage::effects(state, &outage, now), host_to_undrain(state, failure));
     gaps.extend(effects.iter().map(|(app, effect)| {
         let gap = apps::gap_of(state, app, effect, outage.has_quorum, failure, now);
         // A second servo would share the volume that these files become, and so their host.
         if reports.written.has(app) && gap.kind == GapKind::Servos {
             return Gap { next_step: None, ..gap };
+        }
+        if let Some(host) = drained.filter(|_| gap.severity == Critical) {
+            let undrain = Action::UndrainHost { host: host.clone() };
+            return gap.next_step(Some(advice!("all other hosts are drained or down; run {}", undrain)));
         }
         with_remedy(gap, remedies::of(state, app, effect, &reports.volumes))
     }));
@@ -178,6 +182,13 @@ fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Fai
     }
     gaps.sort_by_key(|gap| Reverse(gap.severity));
     gaps
+}
+
+/// If no host would be left that takes servos or copies, nothing else can help.
+fn host_to_undrain<'a>(state: &'a State, failure: &Failure<'_>) -> Option<&'a HostName> {
+    let others = state.hosts().filter(|host| !failure.hits(&host.site, host.name.as_str()));
+    let up = Vec::from_iter(others.filter(|host| host.state == HostState::Up));
+    up.first().filter(|_| up.iter().all(|host| host.facts.drained_since.is_some())).map(|host| &host.name)
 }
 
 fn with_remedy(gap: Gap, remedy: Option<Action>) -> Gap {

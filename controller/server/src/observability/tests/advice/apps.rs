@@ -17,8 +17,12 @@ pub(super) fn all_hosts_are_drained(scene: &mut Scene) {
     HOSTS.iter().for_each(|host| scene.run(DrainHost { host: parsed(host), drain: true }));
 }
 
+pub(super) fn the_other_hosts_are_drained(scene: &mut Scene) {
+    HOSTS[1..].iter().for_each(|host| scene.run(DrainHost { host: parsed(host), drain: true }));
+    scene.deploy();
+}
+
 /// As after an upgrade, which leaves the project `default` open.
-/// Only a cluster that had apps at an earlier level has one.
 pub(super) fn a_network_is_open(scene: &mut Scene) {
     scene.start_anew_at(level::SAFE_DEFAULTS - 1);
     scene.deploy_with_volume();

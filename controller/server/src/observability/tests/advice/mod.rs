@@ -41,7 +41,8 @@ cases! {
     GitSyncFailing: apps::a_repository_cannot_be_read;
     GitDeployFailed: apps::a_commit_fails;
     CertificateMissing: apps::an_order_keeps_failing;
-    NotProtected: volumes::a_volume_has_no_replica, volumes::a_database_has_no_standby;
+    NotProtected: volumes::a_volume_has_no_replica, volumes::a_database_has_no_standby,
+        apps::the_other_hosts_are_drained;
     VolumeHostLost: volumes::only_a_snapshot_is_left, volumes::a_replica_is_left, volumes::an_archive_is_left,
         volumes::a_standby_is_left;
     ServiceNotReady: volumes::one_member_is_left;
