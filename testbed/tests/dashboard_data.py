@@ -159,7 +159,7 @@ def lost_host(visitor: Visitor) -> None:
     for database, button, outcome in [
         ("paired", "Promote paired-standby", "Its standby has taken over"),
         ("bare", "Give up the volume data", "State ready"),
-        ("single", "Restore the latest backup", "finished restoring"),
+        ("single", "Restore the newest copy", "finished restoring"),
     ]:
         visitor.open("/")
         problem = visitor.page.locator("#problems li", has_text=f"{database}: its volumes")

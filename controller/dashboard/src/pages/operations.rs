@@ -57,10 +57,13 @@ async fn show(api: Api, Path(id): Path<String>) -> Answer<Markup> {
         @if is_running(&one) { (cancel.ask("It stops, and what it has created is removed unless that is ready or in use.")) }
         (actions::buttons(&one.actions))
         @if one.state == OperationState::Done { a.button.primary href=(subject_of(&one)) { "Continue" } }
+        @else if let Some(app) = one.app.as_ref().filter(|_| one.error.is_some() && one.kind == OperationKind::ImportService) {
+            a.button href=(Tab::Data.of(app)) { "Back to Import" }
+        }
     };
     let content = html! {
         @if one.state == OperationState::Done { (notices(Tone::Good, [one.verdict().unwrap_or_else(|| format!("Finished {}.", one.title))])) }
-        (notices(Tone::Bad, &one.error))
+        (notices(Tone::Bad, one.error.as_deref().map(with_field_of_import)))
         (ui::log::last_lines(&one.last_lines))
         (notices(Tone::Warning, one.warnings.iter().chain(&one.left)))
         @for undo in &one.undo { (ui::notice(Tone::Neutral, advice(undo, &one.actions))) }
@@ -77,6 +80,11 @@ async fn show(api: Api, Path(id): Path<String>) -> Answer<Markup> {
         (card(&one.title).action(buttons).show(content))
         @if let Some(report) = &one.drill { (super::cluster::drill::report(report)) }
     }))
+}
+
+/// The script of a database names the flag.
+fn with_field_of_import(error: &str) -> String {
+    ui::controls::with_labels(error, |name| (name == "replace").then_some((ui::controls::REPLACE_DATA, true)))
 }
 
 /// After an attachment that is the app.

@@ -150,6 +150,7 @@ const CONTROLS: &[(&str, &str, Place)] = &[
     ("token", "", Page(Section::Tokens)),
     ("top", "", App(Tab::Metrics)),
     ("trash", "", Page(Section::Trash)),
+    ("trash restore", "Restore", Page(Section::Trash)),
     ("user", "", Page(Section::People)),
     ("volume adopt", "Keep written files", App(Tab::Data)),
     ("volume cancel", "Cancel the task", App(Tab::Data)),
@@ -182,7 +183,9 @@ pub(crate) fn instead_of(command: &str) -> Option<Markup> {
     let length = |row: &&(&str, &str, Place)| row.0.split(' ').count();
     let fitting = CONTROLS.iter().filter(|row| row.0.split(' ').eq(words.iter().copied().take(length(row))));
     let row = fitting.max_by_key(length).filter(|_| !words.iter().any(|word| ONLY_IN_TERMINAL.contains(word)))?;
-    let control = SETTINGS.iter().find(|(word, _)| words.contains(word)).map_or(row.1, |(_, label)| label);
+    let is_newest_copy = matches!(words[..], ["volume", "restore", "--app", _] | ["db", "restore", _, "--latest"]);
+    let usual = if is_newest_copy { "Recover" } else { row.1 };
+    let control = SETTINGS.iter().find(|(word, _)| words.contains(word)).map_or(usual, |(_, label)| label);
     let (name, path) = locate(row.2, &words[length(&row)..]);
     let text = if control.is_empty() { name } else { format!("“{control}” under {name}") };
     Some(html! { @if let Some(path) = path { a href=(path) { (text) } } @else { (text) } })
@@ -226,6 +229,8 @@ fn of_app(tab: Tab, named: Option<AppName>) -> (String, Option<String>) {
     }
 }
 
+pub(crate) const REPLACE_DATA: &str = "Replace all its data, if it is not empty";
+
 /// The fields whose names are not those of their flags.
 const FIELDS: [(&str, &str); 10] = [
     ("--as", "variable"),
@@ -242,7 +247,7 @@ const FIELDS: [(&str, &str); 10] = [
 
 /// Words a refusal for the form that it is about. `label_of` knows a field's label by its name, and whether it is a
 /// checkbox.
-pub(super) fn with_labels<'a>(refusal: &str, label_of: impl Fn(&str) -> Option<(&'a str, bool)>) -> String {
+pub(crate) fn with_labels<'a>(refusal: &str, label_of: impl Fn(&str) -> Option<(&'a str, bool)>) -> String {
     let (mut said, mut is_in_code) = (Vec::<String>::new(), false);
     let mut words = refusal.split(' ').peekable();
     while let Some(word) = words.next() {
@@ -300,6 +305,7 @@ mod tests {
         let link = |command| instead_of(command).map(|markup| markup.0).unwrap_or_default();
         assert_eq!(link("pontoon logs --app shop"), r#"<a href="/apps/shop/logs">Logs of shop</a>"#);
         assert_eq!(link("pontoon db update db"), r#"<a href="/apps/db/data">“Update” under Data of db</a>"#);
+        assert!(link("pontoon db restore db --latest").contains("“Recover” under Data of db"));
         assert_eq!(link("pontoon logs --app ../<b>"), "the app's Logs");
         assert_eq!([link("pontoon rescue"), link("pontoon db restore db 2 --into copy"), link("ls")], [""; 3]);
     }

@@ -116,7 +116,7 @@ pub(super) fn effect(action: &Action) -> String {
 fn effect_of_removal(name: &HostName, has_files_of: &BTreeSet<AppName>) -> String {
     let set_aside = match Vec::from_iter(has_files_of.iter().map(AppName::as_str)).join(", ") {
         none if none.is_empty() => none,
-        apps => format!(" So are the former files of {apps}, which may have writes that a restore has left out."),
+        apps => format!(" So are the unused files of {apps} there, which may be the only copy of some writes."),
     };
     format!(
         "Do this only if {name} is gone for good. It leaves the cluster, and is refused from now on. What servos have \

@@ -21,7 +21,7 @@ impl State {
         let lacks_project = project.is_none() && deletion.project.is_some();
         match self.trash().find(is_its_removal) {
             Some(removal) if lacks_project || lacks_group => Err(Rejected::conflict(format!(
-                "the project of {what} was removed; run `pontoon trash restore {}` first",
+                "the project of {what} was removed; restore that first, with `pontoon trash restore {}`",
                 removal.id
             ))),
             None if lacks_project => Err(Rejected::conflict(format!(

@@ -5,7 +5,8 @@ use pontoon_api::states::FindingCode;
 
 use crate::pages::prelude::*;
 
-const NOT_KEPT: &str = "These files are then no longer kept: each deploy and restart deletes them.";
+const NOT_KEPT: &str =
+    "Each deploy and restart then deletes these files. Those that are set aside already are deleted in 48 hours.";
 
 pub(super) fn routes() -> Routes {
     vec![("/apps/{app}/findings", post(dismiss))]

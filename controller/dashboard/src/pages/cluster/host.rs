@@ -94,8 +94,9 @@ fn actions(host: &Host, with_data: &str, is_last: bool) -> Markup {
 
 async fn drain(form: Submitted, Path(host): Path<HostName>) -> Answer<Done> {
     let obstacles = form.send(call::check_drain(&host)).await?.obstacles;
-    if !obstacles.is_empty() {
-        return Err(Failure::invalid(format!("The drain could not end: {}.", obstacles.join("; "))));
+    if let [first, others @ ..] = &obstacles[..] {
+        let more = if others.is_empty() { String::new() } else { format!(", and {} more like that", others.len()) };
+        return Err(Failure::invalid(format!("The drain could not end: {first}{more}. Undrain or add a host first.")));
     }
     form.send(call::drain_host(&host)).await?;
     done(format!("/hosts/{host}"), "The host is draining")

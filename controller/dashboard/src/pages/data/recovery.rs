@@ -23,7 +23,7 @@ pub(super) fn is_left(data: &AppData, snapshot: &VolumeSnapshot, hosts: &[Host])
 /// `standby` is that of `own`.
 pub(super) fn draw(data: &AppData, own: Option<&Service>, standby: Option<&Service>, hosts: &[Host]) -> Markup {
     let restore = |snapshot: u32, has_wal: bool, at: Timestamp| {
-        let form = action(Endpoint::StartVolumeTask, &data.app, "recover", "Restore the latest backup");
+        let form = action(Endpoint::StartVolumeTask, &data.app, "recover", "Restore the newest copy");
         let (at, downgrade) = (text::utc(at.0), super::restore::downgrade(data, snapshot));
         let effect = format!("It starts on another host, without what was written after {at} UTC.{downgrade}");
         (effect.clone(), form.hidden("item", snapshot).hidden("wal", has_wal).ask(effect))

@@ -40,8 +40,10 @@ pub(super) fn dumps(service: &Service) -> Markup {
         return html! {};
     }
     let import = action(Endpoint::ImportService, &service.name, "import", "Import").fields([
-        Field::switch("replace", "Replace all its data, if it is not empty", false)
-            .hint("Its apps lose their connections, and everything they have stored."),
+        Field::switch("replace", ui::controls::REPLACE_DATA, false).hint(
+            "Its apps lose their connections, and everything they have stored. Without this, a database that has any \
+             data refuses the import.",
+        ),
         Field::secret("secret_url", "URL of a running database").wide(),
         Field::file("dump", "Or a dump").hint("SQL, gzipped or not, or that of `pg_dump -Fc`.").wide(),
     ]);

@@ -269,7 +269,10 @@ pub(crate) fn dump_failed(state: &State, app: &AppName) -> Option<Problem> {
 fn archive_failing(state: &State, app: &AppName) -> Option<Problem> {
     let message = format!("its WAL cannot be archived: {}", state.copies_of(app)?.archive.error.as_ref()?);
     let problem = Problem::of_app(Warning, Kind::WalArchiveFailing, app, message);
-    Some(problem.next_step("fix that before the server has to discard WAL; archiving then continues by itself"))
+    Some(problem.next_step(
+        "fix that before the server has to discard WAL; archiving then continues by itself. If the target's key has \
+         changed, enter the new one with `pontoon backup set`",
+    ))
 }
 
 fn archive_gap(state: &State, app: &AppName) -> Option<Problem> {

@@ -29,8 +29,9 @@ pub(crate) fn offer(state: &State, problems: &mut [Problem]) {
             continue;
         }
         let step = problem.next_step.take().unwrap_or_default();
-        if let Some(app) = app_that_needs(state, &name) {
-            problem.advise(format!("{step}. Its machine can be removed once {app} no longer needs the data on it"));
+        let waiting = apps_that_need(state, &name).join(", ");
+        if !waiting.is_empty() {
+            problem.advise(format!("{step}. Its machine can be removed after the recovery of {waiting}"));
             continue;
         }
         let remove = Action::RemoveMachine { has_files_of: set_aside_on(state, &name), name, roles };
@@ -43,8 +44,9 @@ fn set_aside_on(state: &State, host: &HostName) -> BTreeSet<AppName> {
     state.copies().filter(|row| row.copies.leftovers.iter().any(is_kept_there)).map(|row| row.app.clone()).collect()
 }
 
-fn app_that_needs<'a>(state: &'a State, host: &HostName) -> Option<&'a AppName> {
-    let mut in_use =
+fn apps_that_need<'a>(state: &'a State, host: &HostName) -> Vec<&'a str> {
+    let in_use =
         state.volumes().filter(|row| !row.volumes.is_empty() && state.releases_with_volumes(&row.app).next().is_some());
-    in_use.find(|row| row.host == *host || recovery::absent_replica(state, row) == Some(host)).map(|row| &row.app)
+    let waiting = in_use.filter(|row| row.host == *host || recovery::absent_replica(state, row) == Some(host));
+    waiting.map(|row| row.app.as_str()).collect()
 }
