@@ -120,7 +120,9 @@ def every_page(visitor: Visitor) -> None:
             visitor.open(path)
             assert visitor.page.locator(".refusal").count() == (path == "/apps/nothing"), f"{path}: {visitor.text()}"
             visitor.check()
-            paths += visitor.page.eval_on_selector_all("a[href^='/']", "links => links.map(link => link.pathname)")
+            # The review of an action has that action in its query.
+            address = "link.pathname + (link.pathname.endsWith('/action') ? link.search.split('&back=')[0] : '')"
+            paths += visitor.page.eval_on_selector_all("a[href^='/']", f"links => links.map(link => {address})")
     assert len(seen) > 40, seen
 
 

@@ -387,7 +387,7 @@ fn files_outside_volumes_are_missing_from_the_backups_until_they_are_adopted() -
     };
     let found = problem()?.context("status does not name the files")?;
     ensure!(found["severity"] == "critical", "{found}");
-    shop.follow(found["next_step"].as_str().context("it has no next step")?)?;
+    shop.follow(&format!("`{}`", found["actions"][0]["command"].as_str().context("it has no action")?))?;
     until("the end of the problem", PATIENCE, || problem()?.map_or(Ok(()), |left| Err(anyhow::anyhow!("{left}"))))
 }
 
