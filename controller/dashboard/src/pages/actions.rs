@@ -93,7 +93,13 @@ async fn side_effects(api: &Api, action: &Action) -> Answer<Markup> {
         }
         Action::Prune { app } => {
             let unused = api.send(call::show_data(app)).await?.leftovers;
-            html! { ul { @for one in unused { li { code { (one.location.path) } " on " (one.location.place) ": " (one.why) } } } }
+            html! {
+                ul {
+                    @for one in unused {
+                        li { code { (one.location.path) } " on " (one.location.place) ": " (one.why) }
+                    }
+                }
+            }
         }
         Action::Restore { app, snapshot, .. } => {
             let data = api.send(call::show_data(app)).await?;

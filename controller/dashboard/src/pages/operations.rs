@@ -53,11 +53,12 @@ async fn list(api: Api) -> Answer<Markup> {
 async fn show(api: Api, Path(id): Path<String>) -> Answer<Markup> {
     let one = api.send(call::show_operation(parse_id(&id)?)).await?;
     let cancel = Form::new(Endpoint::CancelOperation, format!("{}/cancel", page_of(one.id)), "Cancel the operation");
+    let is_failed_import = one.error.is_some() && one.kind == OperationKind::ImportService;
     let buttons = html! {
         @if is_running(&one) { (cancel.ask("It stops, and what it has created is removed unless that is ready or in use.")) }
         (actions::buttons(&one.actions))
         @if one.state == OperationState::Done { a.button.primary href=(subject_of(&one)) { "Continue" } }
-        @else if let Some(app) = one.app.as_ref().filter(|_| one.error.is_some() && one.kind == OperationKind::ImportService) {
+        @else if let Some(app) = one.app.as_ref().filter(|_| is_failed_import) {
             a.button href=(Tab::Data.of(app)) { "Back to Import" }
         }
     };

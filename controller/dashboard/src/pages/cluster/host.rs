@@ -76,8 +76,9 @@ fn actions(host: &Host, with_data: &str, is_last: bool) -> Markup {
     };
     let if_data = |text: &str| if with_data.is_empty() { String::new() } else { format!(" {text}: {with_data}.") };
     html! {
-        @if matches!(host.state, HostState::Draining | HostState::Drained) { (form(Endpoint::UndrainHost, "undrain", "Undrain")) }
-        @else if host.state != HostState::Lost {
+        @if matches!(host.state, HostState::Draining | HostState::Drained) {
+            (form(Endpoint::UndrainHost, "undrain", "Undrain"))
+        } @else if host.state != HostState::Lost {
             (form(Endpoint::DrainHost, "drain", "Drain").content(notices(Tone::Warning, is_last.then_some("No other host takes servos, so nothing can move, and nothing can be deployed."))).ask(format!(
                 "This moves {} to other hosts, and it gets no new ones.{}", counted(host.servos, "servo"), if_data("These pause while their volumes move")
             )))

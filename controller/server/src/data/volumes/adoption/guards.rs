@@ -40,7 +40,8 @@ pub(crate) async fn check_may_restore(api: &Api, state: &State, owner: &AppName)
         if !paths.is_empty() {
             return Err(ApiError::conflict(format!(
                 "{name} has written {} outside its volumes, so replacing them could not be undone. First run `pontoon \
-                 volume adopt --app {name}`. If that does not matter, run `pontoon finding dismiss {}PATH --app {name}`",
+                 volume adopt --app {name}`. If that does not matter, run `pontoon finding dismiss {}PATH \
+                 --app {name}`",
                 list_paths(&paths),
                 adoption::FINDING
             )));

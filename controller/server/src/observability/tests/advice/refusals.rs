@@ -7,7 +7,7 @@ use pontoon_core::command::*;
 use pontoon_model::*;
 
 use super::scene::{Scene, db, shop};
-use super::volumes;
+use super::{apps, volumes};
 use crate::fixture::{HERE, TOKEN, from_json, parsed};
 
 #[tokio::test]
@@ -59,6 +59,14 @@ async fn no_undo_is_offered_while_the_replaced_data_is_on_a_lost_host() {
     let operations: Vec<Operation> = from_json(scene.api.run(call::list_operations(&AppQuery::ALL)).await.1);
     let restore = operations.iter().find(|one| !one.undo.is_empty()).unwrap();
     assert!(restore.actions.is_empty() && restore.undo[0].contains("only if that returns"), "{restore:?}");
+}
+
+#[tokio::test]
+async fn the_dashboard_asks_before_written_files_are_dismissed() {
+    let mut scene = Scene::start().await;
+    apps::files_block_a_renewal(&mut scene);
+    let page = scene.page(TOKEN, "/apps/shop").await;
+    assert!(page.contains("Each deploy and restart then deletes these files"), "{page}");
 }
 
 #[tokio::test]
