@@ -16,7 +16,7 @@ use crate::failure::{Answer, Failure};
 use crate::session::{self, Cookie, LIFE, Target};
 use crate::{Origin, ui};
 
-/// The name of the tokens that links are exchanged for.
+/// The name of the tokens that links are exchanged for. It is followed by the link's origin, as in ` (from admin)`.
 const TOKEN_NAME: &str = "dashboard";
 
 #[derive(Default, Deserialize)]
@@ -254,10 +254,16 @@ async fn check(origin: Origin, token: &str) -> Answer<String> {
 async fn exchange(origin: Origin, link: &str) -> Answer<String> {
     let link = Api::new(origin.clone(), check(origin.clone(), link).await?);
     let own = link.send(call::show_own_token()).await?;
-    let session = CreateToken { name: Some(TOKEN_NAME.into()), scopes: own.scopes.clone(), ttl_seconds: Some(LIFE) };
+    let name = format!("{TOKEN_NAME}{}", own.name.strip_prefix("link to the dashboard").unwrap_or_default());
+    let session = CreateToken { name: Some(name), scopes: own.scopes.clone(), ttl_seconds: Some(LIFE) };
     let session = link.send(call::create_token(&session)).await?;
     revoke(&link, &own).await?;
     Ok(session.token)
+}
+
+fn is_from_link(token: &Token) -> bool {
+    let has_name = token.name.split(" (from ").next() == Some(TOKEN_NAME);
+    has_name && token.expires_at.is_some_and(|at| at <= token.created_at + LIFE * 1000)
 }
 
 async fn revoke(api: &Api, token: &Token) -> Answer<()> {
@@ -269,9 +275,7 @@ pub(crate) async fn end(Extension(origin): Extension<Origin>, headers: HeaderMap
     let Some(token) = Cookie::Session.read(&origin, &headers) else { return session::remove_cookie("/sign-in") };
     let api = Api::new(origin.clone(), token);
     let ended = match api.send(call::show_own_token()).await {
-        Ok(own) if own.name == TOKEN_NAME && own.expires_at.is_some_and(|at| at <= own.created_at + LIFE * 1000) => {
-            revoke(&api, &own).await
-        }
+        Ok(own) if is_from_link(&own) => revoke(&api, &own).await,
         Ok(own) if own.user.is_none() => Ok(()),
         _ => api.send(call::sign_out()).await.map(drop),
     };

@@ -157,7 +157,9 @@ pub async fn link_token(client: &Client) -> Result<String, ClientError> {
 }
 
 fn link_token_like(own: Token) -> CreateToken {
-    CreateToken { name: Some("link to the dashboard".into()), scopes: own.scopes, ttl_seconds: Some(LINK_LIFE) }
+    // The name of a token has at most 60 bytes.
+    let name = format!("link to the dashboard (from {})", &own.name[..own.name.floor_char_boundary(30)]);
+    CreateToken { name: Some(name), scopes: own.scopes, ttl_seconds: Some(LINK_LIFE) }
 }
 
 /// A link for when the cluster cannot store a new token. Once, it gives a browser this client's own token, as the sign-in form would, and leads to
