@@ -3,6 +3,7 @@
 //! This only words a text. A change that is offered is an action (`pages/actions.rs`), and never read from a message.
 
 use maud::{Markup, html};
+use pontoon_api::Endpoint;
 use pontoon_model::{AppName, HostName, OperationId, ProjectName};
 
 use super::navigation::{Section, Tab};
@@ -19,8 +20,8 @@ enum Place {
     Project,
     Host,
     Operation,
-    /// With its name.
-    Path(&'static str, &'static str),
+    /// With its name, and what a visitor must be allowed to do there.
+    Path(&'static str, &'static str, Endpoint),
 }
 
 use Place::{App, Host, Named, Operation, Page, Path, Project};
@@ -29,7 +30,7 @@ use Place::{App, Host, Named, Operation, Page, Path, Project};
 /// match counts.
 const CONTROLS: &[(&str, &str, Place)] = &[
     ("acme", "", Page(Section::Https)),
-    ("app create", "", Path("/new", "New app")),
+    ("app create", "", Path("/new", "New app", Endpoint::CreateApp)),
     ("app label", "Change labels", Named(Tab::Settings)),
     ("app limit", "Limits", Named(Tab::Settings)),
     ("app list", "", Page(Section::Apps)),
@@ -43,7 +44,7 @@ const CONTROLS: &[(&str, &str, Place)] = &[
     ("backup check", "", Page(Section::Backups)),
     ("backup create", "", Page(Section::Backups)),
     ("backup kit", "Show the kit", Page(Section::Backups)),
-    ("backup list", "", Path("/backups/stored", "Stored backups")),
+    ("backup list", "", Path("/backups/stored", "Stored backups", Endpoint::ShowBackups)),
     ("backup off", "", Page(Section::Backups)),
     ("backup set", "", Page(Section::Backups)),
     ("backup show", "", Page(Section::Backups)),
@@ -58,7 +59,7 @@ const CONTROLS: &[(&str, &str, Place)] = &[
     ("dashboard on", "", Page(Section::Https)),
     ("db attach", "Attach", Named(Tab::Data)),
     ("db backup", "Take a snapshot", Named(Tab::Data)),
-    ("db create", "", Path("/new/database", "New database")),
+    ("db create", "", Path("/new/database", "New database", Endpoint::CreateService)),
     ("db detach", "Detach", Named(Tab::Data)),
     ("db export", "Download a dump", Named(Tab::Data)),
     ("db extension", "Enable an extension", Named(Tab::Data)),
@@ -113,7 +114,7 @@ const CONTROLS: &[(&str, &str, Place)] = &[
     ("log-drain", "", Page(Section::LogDrains)),
     ("logs", "", App(Tab::Logs)),
     ("machine list", "", Page(Section::Machines)),
-    ("machine network", "", Path("/network", "Network")),
+    ("machine network", "", Path("/network", "Network", Endpoint::ShowNetwork)),
     ("machine token", "Create a join token", Page(Section::Machines)),
     ("maintenance", "", App(Tab::Traffic)),
     ("operation cancel", "Cancel the operation", Operation),
@@ -216,7 +217,7 @@ fn locate(place: Place, arguments: &[&str]) -> (String, Option<String>) {
             let page = section.place();
             (page.name.to_owned(), page.is_open().then(|| page.path.to_owned()))
         }
-        Path(path, name) => (name.to_owned(), Some(path.to_owned())),
+        Path(path, name, endpoint) => (name.to_owned(), visit::may(endpoint).then(|| path.to_owned())),
     }
 }
 

@@ -115,7 +115,7 @@ fn state(backups: &Backups) -> Markup {
             (fact("Last success", time_or(backups.last.as_ref().map(|last| last.at.0), "never")))
             (fact("Size", or_dash(backups.last.as_ref().map(|last| MemoryBytes(last.size)))))
             (fact("Destination", &backups.url))
-            (fact("Files checked", time_or(backups.checked_at, "not yet")))
+            (fact("Last check of the files", time_or(backups.checked_at, "not yet")))
         }
         (notices(Tone::Bad, backups.error.iter().chain(&backups.latest_error).chain(&backups.findings)))
     })

@@ -80,7 +80,10 @@ fn actions(host: &Host, with_data: &str, is_last: bool) -> Markup {
             (form(Endpoint::UndrainHost, "undrain", "Undrain"))
         } @else if host.state != HostState::Lost {
             (form(Endpoint::DrainHost, "drain", "Drain").content(notices(Tone::Warning, is_last.then_some("No other host takes servos, so nothing can move, and nothing can be deployed."))).ask(format!(
-                "This moves {} to other hosts, and it gets no new ones.{}", counted(host.servos, "servo"), if_data("These pause while their volumes move")
+                "This moves {} to other hosts, and it gets no new ones. A database's standby stops if it has \
+                 nowhere to go.{}",
+                counted(host.servos, "servo"),
+                if_data("These pause while their volumes move")
             )))
         }
         @if matches!(host.state, HostState::Drained | HostState::Lost) {

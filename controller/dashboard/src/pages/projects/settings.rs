@@ -67,7 +67,9 @@ pub(super) async fn draw(
     let others = services.iter().filter(|one| one.image.is_none() && one.name == one.app.as_str()).count();
     let destroy = match others {
         _ if *locked => {
-            html! { @if may(Endpoint::DestroyProject) { span.hint { "To destroy it, first remove its lock." } } }
+            let then = (others > 0).then(|| format!(", and destroy or move its {}", counted(others, "app")));
+            let hint = format!("To destroy it, first remove its lock{}.", then.unwrap_or_default());
+            html! { @if may(Endpoint::DestroyProject) { span.hint { (hint) } } }
         }
         0 => destroy.ask(format!(
             "This stops and deletes {}, and removes its members. Snapshots are kept.",

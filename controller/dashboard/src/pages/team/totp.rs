@@ -87,7 +87,9 @@ fn qr_code(text: &str) -> Answer<Markup> {
     })
 }
 
-fn key_form(key: &TotpKey, next: &Target, why: Option<&str>) -> Answer<Markup> {
+async fn key_form(api: &Api, key: &TotpKey, next: &Target, why: Option<&str>) -> Answer<Markup> {
+    // If it is required, every other page leads back here, with a new key.
+    let is_optional = api.send(call::show_account()).await?.pending.is_none();
     let fields = html! {
         p { "Scan this with an authenticator app, or enter the key there." }
         (qr_code(&key.url)?)
@@ -97,7 +99,7 @@ fn key_form(key: &TotpKey, next: &Target, why: Option<&str>) -> Answer<Markup> {
         (code_field("Code that the app shows", false))
         p.hint { "Your other sessions end." }
         button { "Turn on" }
-        a.button href=(next.path()) { "Cancel" }
+        @if is_optional { a.button href=(next.path()) { "Cancel" } }
     };
     Ok(step("Set up a second factor", next, why, fields))
 }
@@ -109,16 +111,15 @@ pub(crate) async fn set_up(api: Api, Query(asked): Query<Asked>) -> Answer<Respo
             Ok((failure.status, step("Set up a second factor", &asked.next, Some(&failure.message), html! {}))
                 .into_response())
         }
-        key => Ok(key_form(&key?, &asked.next, None)?.into_response()),
+        key => Ok(key_form(&api, &key?, &asked.next, None).await?.into_response()),
     }
 }
 
 pub(crate) async fn enable(api: Api, Form(Typed { code, secret, url, next }): Form<Typed>) -> Answer<Response> {
     let codes = match api.send(call::enable_totp(&EnableTotp { secret: secret.clone(), code })).await {
         Err(failure) if failure.status != StatusCode::UNAUTHORIZED => {
-            return Ok(
-                (failure.status, key_form(&TotpKey { secret, url }, &next, Some(&failure.message))?).into_response()
-            );
+            let again = key_form(&api, &TotpKey { secret, url }, &next, Some(&failure.message)).await?;
+            return Ok((failure.status, again).into_response());
         }
         codes => codes?,
     };
