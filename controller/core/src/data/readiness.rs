@@ -147,6 +147,8 @@ fn outside_volumes(state: &State, app: &App, written: &WrittenPaths) -> Option<R
     let in_servos = written.get(name).into_iter().flatten().filter(|path| !adoption::is_adopted(state, name, path));
     let set_aside = adoption::set_aside_of(state, app).map(|(_, copy)| copy);
     let undecided = set_aside.filter(|copy| matches!(copy.fate, Fate::Waiting | Fate::Undecided));
+    // The problem of these copies has the action.
+    let out_of_reach = adoption::if_out_of_reach(state, app).filter(|_| in_servos.clone().next().is_none());
     let paths = BTreeSet::from_iter(undecided.flat_map(|copy| &copy.kept).map(|place| &place.path).chain(in_servos));
     if paths.is_empty() {
         let why = "its host has not reported yet whether it has files outside volumes";
@@ -157,7 +159,7 @@ fn outside_volumes(state: &State, app: &App, written: &WrittenPaths) -> Option<R
     if state.adoption_of(name).is_some() {
         return Some(Verdict::new(Pending, format!("{why}; they are moving into one")).about(Kind::Files, Some(name)));
     }
-    let next_step = adoption::keep_or_dismiss(name);
+    let next_step = out_of_reach.map_or_else(|| adoption::keep_or_dismiss(name), |step| step.text.into());
     let first = if state.feature_level() < level::ADOPTION { "after `pontoon upgrade --finalize`, " } else { "" };
     let next_step = next_step.within(|step| format!("{first}{step}"));
     Some(Verdict::new(Missing, why).next_step(next_step).about(Kind::Files, Some(name)))

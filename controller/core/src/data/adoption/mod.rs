@@ -112,6 +112,19 @@ pub fn keep_or_dismiss(app: &AppName) -> Advice {
     advice!("{} keeps them. If they do not matter, run `pontoon finding dismiss {FINDING}PATH --app {app}`", adopt)
 }
 
+/// If every copy that waits for a decision is on a host that is lost or removed, an adoption would move nothing.
+pub fn if_out_of_reach(state: &State, app: &App) -> Option<Advice> {
+    let waiting = set_aside_of(state, app).filter(|(_, copy)| copy.fate != Fate::Replaced);
+    let hosts = BTreeSet::from_iter(waiting.map(|(host, _)| host));
+    let is_gone = |host: &&HostName| state.host(host).is_none_or(|row| row.state == HostState::Lost);
+    if hosts.is_empty() || !hosts.iter().all(is_gone) {
+        return None;
+    }
+    let names = Vec::from_iter(hosts.iter().map(|host| host.as_str())).join(" and ");
+    let prune = Action::Prune { app: state.data_owner(&app.name).clone() };
+    Some(advice!("they are out of reach on {names}; bring that back, or give them up with {}", prune))
+}
+
 fn automatic(app: &App) -> VolumeAction {
     VolumeAction::Adopt(Adoption::automatic(app.name.clone()))
 }

@@ -40,6 +40,7 @@ fn undecided(state: &State, app: &App) -> Option<Problem> {
             advice!("{} moves it into volumes, and all its servos to one host", adopt(None)),
         ),
     };
-    let next_step = keep.and(advice!("; {} deletes what is set aside", Action::Prune { app: owner.clone() }));
+    let choice = keep.and(advice!("; {} deletes what is set aside", Action::Prune { app: owner.clone() }));
+    let next_step = adoption::if_out_of_reach(state, app).unwrap_or(choice);
     Some(Problem::of_app(Warning, Kind::FilesUndecided, name, message).next_step(next_step))
 }

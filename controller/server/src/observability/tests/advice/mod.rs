@@ -48,7 +48,7 @@ cases! {
     ServiceNotReady: volumes::one_member_is_left;
     VolumeBlocksDrain: volumes::a_move_fails_in_a_drain;
     AdoptionFailed: volumes::an_adoption_fails;
-    FilesUndecided: volumes::files_are_set_aside;
+    FilesUndecided: volumes::files_are_set_aside, volumes::files_are_set_aside_on_a_lost_host;
     SnapshotFailed: volumes::a_snapshot_fails;
     NoRemoteSnapshot: volumes::a_second_host_joins_after_a_snapshot;
     TestRestoreFailed: volumes::the_dump_of_a_service_cannot_be_loaded;

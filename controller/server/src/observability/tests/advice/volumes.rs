@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pontoon_core::command::*;
+use pontoon_core::data::adoption;
 use pontoon_core::data::older_volumes::Holder;
 use pontoon_core::data::volume_replica;
 use pontoon_core::data::volumes::standby_host;
@@ -90,6 +91,13 @@ pub(super) fn files_are_set_aside(scene: &mut Scene) {
     scene.scale(2);
     scene.sim.write_outside(&scene.servos()[0], ("/app/uploads", false));
     scene.run(Restart { app: shop() });
+}
+
+pub(super) fn files_are_set_aside_on_a_lost_host(scene: &mut Scene) {
+    files_are_set_aside(scene);
+    let state = &scene.sim.state;
+    let host = adoption::set_aside_of(state, state.app(&shop()).unwrap()).next().unwrap().0.clone();
+    scene.sim.agents.remove(&host);
 }
 
 pub(super) fn a_snapshot_fails(scene: &mut Scene) {
