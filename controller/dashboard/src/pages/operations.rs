@@ -54,6 +54,7 @@ async fn show(api: Api, Path(id): Path<String>) -> Answer<Markup> {
     let one = api.send(call::show_operation(parse_id(&id)?)).await?;
     let cancel = Form::new(Endpoint::CancelOperation, format!("{}/cancel", page_of(one.id)), "Cancel the operation");
     let is_failed_import = one.error.is_some() && one.kind == OperationKind::ImportService;
+    let reworded = |text: &str| if is_failed_import { with_field_of_import(text) } else { text.to_owned() };
     let buttons = html! {
         @if is_running(&one) { (cancel.ask("It stops, and what it has created is removed unless that is ready or in use.")) }
         (actions::buttons(&one.actions))
@@ -64,8 +65,8 @@ async fn show(api: Api, Path(id): Path<String>) -> Answer<Markup> {
     };
     let content = html! {
         @if one.state == OperationState::Done { (notices(Tone::Good, [one.verdict().unwrap_or_else(|| format!("Finished {}.", one.title))])) }
-        (notices(Tone::Bad, one.error.as_deref().map(with_field_of_import)))
-        (ui::log::last_lines(&one.last_lines))
+        (notices(Tone::Bad, one.error.as_deref().map(reworded)))
+        (ui::log::last_lines(&Vec::from_iter(one.last_lines.iter().map(|line| reworded(line)))))
         (notices(Tone::Warning, one.warnings.iter().chain(&one.left)))
         @for undo in &one.undo { (ui::notice(Tone::Neutral, advice(undo, &one.actions))) }
         @if let Some(found) = one.rehearsal { p { "The upgrade works: " (found) "." } }
