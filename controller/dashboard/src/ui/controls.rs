@@ -46,7 +46,7 @@ const CONTROLS: &[(&str, &str, Place)] = &[
     ("backup kit", "Show the kit", Page(Section::Backups)),
     ("backup list", "", Path("/backups/stored", "Stored backups", Endpoint::ShowBackups)),
     ("backup off", "", Page(Section::Backups)),
-    ("backup set", "", Page(Section::Backups)),
+    ("backup set", "Settings", Page(Section::Backups)),
     ("backup show", "", Page(Section::Backups)),
     ("backup take-over", "Take over", Page(Section::Backups)),
     ("balancer list", "", Page(Section::Machines)),
@@ -89,6 +89,7 @@ const CONTROLS: &[(&str, &str, Place)] = &[
     ("domain remove", "Remove", App(Tab::Domains)),
     ("domain www", "", App(Tab::Traffic)),
     ("env", "", App(Tab::Variables)),
+    ("exec", "Terminal", App(Tab::Overview)),
     ("finding", "Findings", App(Tab::Overview)),
     ("finding dismiss", "Dismiss", App(Tab::Overview)),
     ("git approve", "", App(Tab::Deploy)),
@@ -184,6 +185,10 @@ pub(crate) fn instead_of(command: &str) -> Option<Markup> {
     let length = |row: &&(&str, &str, Place)| row.0.split(' ').count();
     let fitting = CONTROLS.iter().filter(|row| row.0.split(' ').eq(words.iter().copied().take(length(row))));
     let row = fitting.max_by_key(length).filter(|_| !words.iter().any(|word| ONLY_IN_TERMINAL.contains(word)))?;
+    // A link would lose what is to be run.
+    if row.0 == "exec" && words.last() != Some(&"COMMAND") {
+        return None;
+    }
     let is_newest_copy = matches!(words[..], ["volume", "restore", "--app", _] | ["db", "restore", _, "--latest"]);
     let usual = if is_newest_copy { "Recover" } else { row.1 };
     let control = SETTINGS.iter().find(|(word, _)| words.contains(word)).map_or(usual, |(_, label)| label);
@@ -306,6 +311,8 @@ mod tests {
         let link = |command| instead_of(command).map(|markup| markup.0).unwrap_or_default();
         assert_eq!(link("pontoon logs --app shop"), r#"<a href="/apps/shop/logs">Logs of shop</a>"#);
         assert_eq!(link("pontoon db update db"), r#"<a href="/apps/db/data">“Update” under Data of db</a>"#);
+        assert!(link("pontoon exec --app shop -- COMMAND").contains("Terminal"));
+        assert_eq!(link("pontoon exec --app db 'bash service.sh reindex'"), "");
         assert!(link("pontoon db restore db --latest").contains("“Recover” under Data of db"));
         assert_eq!(link("pontoon logs --app ../<b>"), "the app's Logs");
         assert_eq!([link("pontoon rescue"), link("pontoon db restore db 2 --into copy"), link("ls")], [""; 3]);

@@ -34,8 +34,8 @@ impl UnkeptFiles {
         let fate = match set_aside {
             true if *is_adopted => "the app pauses while that moves into one".to_owned(),
             true => format!(
-                "its successor starts without that. It is set aside; `pontoon finding list --app {app}` has the \
-                 command that puts it into a volume"
+                "its successor starts without that. It is set aside; `pontoon volume adopt --app {app}` puts it \
+                 into a volume"
             ),
             false => {
                 "that is deleted when it is replaced. To keep it, put its folder in a volume; `pontoon cp` copies \

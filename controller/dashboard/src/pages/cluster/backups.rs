@@ -117,7 +117,8 @@ fn state(backups: &Backups) -> Markup {
             (fact("Destination", &backups.url))
             (fact("Last check of the files", time_or(backups.checked_at, "not yet")))
         }
-        (notices(Tone::Bad, backups.error.iter().chain(&backups.latest_error).chain(&backups.findings)))
+        @let errors = backups.error.iter().chain(&backups.latest_error).chain(&backups.findings);
+        (notices(Tone::Bad, std::collections::BTreeSet::from_iter(errors)))
     })
 }
 

@@ -99,7 +99,11 @@ fn actions(host: &Host, with_data: &str, is_last: bool) -> Markup {
 async fn drain(form: Submitted, Path(host): Path<HostName>) -> Answer<Done> {
     let obstacles = form.send(call::check_drain(&host)).await?.obstacles;
     if let [first, others @ ..] = &obstacles[..] {
-        let more = if others.is_empty() { String::new() } else { format!(", and {} more like that", others.len()) };
+        let more = if others.is_empty() {
+            String::new()
+        } else {
+            format!(" (and {})", counted(others.len(), "other obstacle"))
+        };
         return Err(Failure::invalid(format!("The drain could not end: {first}{more}. Undrain or add a host first.")));
     }
     form.send(call::drain_host(&host)).await?;

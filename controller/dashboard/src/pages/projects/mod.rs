@@ -76,6 +76,8 @@ async fn show(api: Api, Path(name): Path<ProjectName>) -> Answer<Markup> {
             "Update from its template",
         ),
         None if name == ProjectName::of_other_apps() => html! {},
+        // Only its admins may add services.
+        None if project.deploy.is_none() && !may(Endpoint::SetMember) => html! {},
         None => ui::offer(Endpoint::DeployProject, format!("/new/compose?project={name}"), "Deploy a compose file"),
     };
     // Offered to the admins of this project, not of another.

@@ -97,7 +97,10 @@ fn unusable(row: &BackupsRow) -> Option<Problem> {
         (None, None) => return None,
     };
     let problem = Problem::new(severity, Kind::BackupTargetUnusable, Problem::CLUSTER, what);
-    Some(problem.next_step(advice!("{} checks it again", Action::CheckBackups)))
+    Some(problem.next_step(advice!(
+        "fix that, as by entering a changed key with `pontoon backup set`. Then {} checks it again",
+        Action::CheckBackups
+    )))
 }
 
 fn second_writer(state: &State, row: &BackupsRow) -> Option<Problem> {

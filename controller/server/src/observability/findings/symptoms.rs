@@ -122,7 +122,7 @@ fn refused_folder(case: &Case<'_>, path: &str) -> Finding {
 
 fn wrong_address(case: &Case<'_>, port: u16, addresses: &BTreeSet<SocketAddr>) -> Finding {
     let start =
-        advice!("Make it listen on 0.0.0.0 and $PORT, in its settings or with {}", case.set(SettingKey::Start, None));
+        advice!("Make it listen on 0.0.0.0 and $PORT, in its code or with {}", case.set(SettingKey::Start, None));
     let fix = match addresses.iter().find(|address| !address.ip().is_loopback()) {
         Some(open) => {
             let port = case.set(SettingKey::Port, Some(&open.port().to_string()));
