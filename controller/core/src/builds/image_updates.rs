@@ -39,7 +39,7 @@ impl State {
         if live.settings.image_tag.is_none() {
             return Err(Rejected::invalid(format!(
                 "{app} does not run a tag from a registry. If an earlier Pontoon has deployed it from one, deploy it once more (a \
-                 compose file or template with --pull)"
+                 compose file or template with `pontoon deploy --pull`)"
             )));
         }
         let build = self.build_of(app, live.bundle.digest).ok_or_else(|| {

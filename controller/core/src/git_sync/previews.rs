@@ -51,7 +51,11 @@ impl State {
     pub(super) fn check_preview_rules(&self, row: &GitRow, rules: &PreviewRules) -> Result<(), Rejected> {
         let (app, invalid) = (&row.app, |why: String| Err(Rejected::invalid(why)));
         if row.remote.as_ref().is_none_or(|remote| remote.forge.is_none()) {
-            return invalid("previews need the API of GitHub, GitLab, Gitea or Forgejo; connect the repository again with --token-stdin".into());
+            return invalid(
+                "previews need the API of GitHub, GitLab, Gitea or Forgejo; give the repository an access \
+                 token with `pontoon git connect --token-stdin`"
+                    .into(),
+            );
         }
         if preview_names(app, HIGHEST_NUMBER).is_none() {
             return invalid(format!(
@@ -82,7 +86,7 @@ impl State {
             check_scale(&Scale { count: Count::anywhere(*count), ..app.scale_of(process) })?;
         }
         if rules.members {
-            self.check_has_dashboard("without --public or --user, previews are only for the project's members, which")?;
+            self.check_has_dashboard("previews that are not public and have no login are only for members, which")?;
         }
         match (&rules.fork, rules.members || rules.login.is_some() || rules.is_fork_empty) {
             (Some(service), false) => {

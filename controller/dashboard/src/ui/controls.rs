@@ -80,6 +80,7 @@ const CONTROLS: &[(&str, &str, Place)] = &[
     ("db url", "Show its URL", Named(Tab::Data)),
     ("deploy", "", App(Tab::Deploy)),
     ("deploy --force", "Fix and retry", App(Tab::Overview)),
+    ("deploy --pull", "Pull the newest images", Page(Section::Projects)),
     ("deploy --retry", "Fix and retry", App(Tab::Overview)),
     ("deployment", "", App(Tab::Releases)),
     ("domain base", "", Page(Section::Https)),
@@ -238,7 +239,8 @@ fn of_app(tab: Tab, named: Option<AppName>) -> (String, Option<String>) {
 pub(crate) const REPLACE_DATA: &str = "Replace all its data, if it is not empty";
 
 /// The fields whose names are not those of their flags.
-const FIELDS: [(&str, &str); 10] = [
+const FIELDS: [(&str, &str); 11] = [
+    ("--to", "host"),
     ("--as", "variable"),
     ("--token-stdin", "token"),
     ("--dir", "folder"),

@@ -36,7 +36,7 @@ pub(super) fn moved_data(state: &State, operation: &Operation) -> Option<String>
         Some(format!(
             "the new image of {app} keeps files in {new}. If it no longer reads {mounted}, it would start without its \
              data. Read its release notes, mount that volume at {new} if they say so, and deploy it; a compose file \
-             needs --pull"
+             needs `pontoon deploy --pull`"
         ))
     })
 }
