@@ -151,8 +151,9 @@ fn uploads_of_all_servos_and_hosts_end_in_the_volume() -> Result<()> {
 
     let failed = shop.run("env set BROKEN=1").err().context("it went live")?.to_string();
     ensure!(failed.contains("answers 500\nin case the app is still starting"), "{failed}");
-    let servo = failed.split('`').find_map(|quoted| quoted.strip_prefix("pontoon logs --app shop --servo "));
-    let output = shop.run(&format!("logs --servo {}", servo.context(failed.clone())?))?;
+    // The health check or the comparison with the live release may end it, and each names a command.
+    let logs = failed.rsplit('`').find(|quoted| quoted.starts_with("pontoon logs --app shop"));
+    let output = shop.follow(&format!("`{}`", logs.context(failed.clone())?))?;
     ensure!(output.contains("code 500"), "{output}");
     Ok(())
 }
