@@ -24,7 +24,7 @@ use pontoon_api::problems::Severity::{self, Critical};
 use pontoon_api::states::{ControllerRole, GapKind};
 use pontoon_core::State;
 use pontoon_core::what_if::outage;
-use pontoon_model::{Action, HostName, HostState, SiteName, Timestamp, advice};
+use pontoon_model::{Action, HostName, HostState, Safeguard, SiteName, Timestamp, advice};
 
 use super::problems::MachineReports;
 use super::status;
@@ -175,10 +175,10 @@ fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Fai
             let undrain = Action::UndrainHost { host: host.clone() };
             return gap.next_step(Some(advice!("all other hosts are drained or down; run {}", undrain)));
         }
-        with_remedy(gap, remedies::of(state, app, effect, &reports.volumes))
+        with_remedy(gap, remedies::of(state, app, effect, &reports.volumes), outage.has_quorum)
     }));
     for (app, gap) in reports.written.gaps(&outage.hosts) {
-        gaps.push(with_remedy(gap, remedies::of_written_files(state, app, now)));
+        gaps.push(with_remedy(gap, remedies::of_written_files(state, app, now), outage.has_quorum));
     }
     gaps.sort_by_key(|gap| Reverse(gap.severity));
     gaps
@@ -191,10 +191,12 @@ fn host_to_undrain<'a>(state: &'a State, failure: &Failure<'_>) -> Option<&'a Ho
     up.first().filter(|_| up.iter().all(|host| host.facts.drained_since.is_some())).map(|host| &host.name)
 }
 
-fn with_remedy(gap: Gap, remedy: Option<Action>) -> Gap {
+fn with_remedy(gap: Gap, remedy: Option<Action>, has_quorum: bool) -> Gap {
     let Some(protect @ Action::Protect { by, .. }) = remedy else { return gap };
     let what = Remedy::what(by);
-    gap.next_step(Some(advice!("{} gives it {what}", protect)))
+    let needs_quorum = !has_quorum && !matches!(by, Safeguard::SecondServo(_));
+    let limit = if needs_quorum { ". But nothing takes over while most controllers are down" } else { "" };
+    gap.next_step(Some(advice!("{} gives it {what}{limit}", protect)))
 }
 
 /// With one machine, everything is lost at once, and only backups help. The first gap says so.
