@@ -39,7 +39,7 @@ pub(crate) async fn show(
     caller: Caller,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
-    let reports = if caller.can_read_all() { gather(&api, &state).await } else { MachineReports::default() };
+    let reports = if caller.can_read_all() { gather(&api, &state).await } else { gather_for_apps(&api, &state).await };
     // Just after it was cut off, a controller still knows of a leader.
     let is_in_minority = !reports.controllers.is_empty() && spare_voters(&reports.controllers).is_none();
     // On a blocking thread, because it looks at every servo.
@@ -85,10 +85,9 @@ pub(super) async fn gather_machines(api: &Api, state: &State) -> MachineReports 
 
 /// Asks all controllers, which takes a second if one does not answer.
 async fn gather(api: &Api, state: &State) -> MachineReports {
-    let others = api.members.peers.others();
-    let (machines, requests, usage) = tokio::join!(
+    let (machines, responses, usage) = tokio::join!(
         gather_machines(api, state),
-        requests_all(api.consensus.id(), &others, None),
+        recent_responses(api),
         api.usage.of_all(api.consensus.id(), &api.members.peers)
     );
     let volumes = state.volumes().flat_map(|row| volumes::describe::volumes(state, row, &usage)).collect();
@@ -98,10 +97,6 @@ async fn gather(api: &Api, state: &State) -> MachineReports {
     let (written, findings) = (WrittenFiles::of(state, &usage), findings::problem::severe(state, &usage));
     let need_reboot = usage.iter().filter(|one| one.usage.needs_reboot).map(|one| one.host.clone()).collect();
     let old_base_images = crate::apps::maintenance::old_base_images(usage);
-    let mut responses: BTreeMap<AppName, RequestCounts> = BTreeMap::new();
-    for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {
-        responses.entry(row.app).or_default().add(&row.windows[2]);
-    }
     let conflicts = super::conflicts::all(&api.cluster, state);
     MachineReports {
         conflicts,
@@ -116,6 +111,22 @@ async fn gather(api: &Api, state: &State) -> MachineReports {
         need_reboot,
         ..machines
     }
+}
+
+/// Only what becomes a problem of one app, and so stays hidden from those who may not read that.
+async fn gather_for_apps(api: &Api, state: &State) -> MachineReports {
+    let (responses, usage) =
+        tokio::join!(recent_responses(api), api.usage.of_all(api.consensus.id(), &api.members.peers));
+    MachineReports { responses, findings: findings::problem::severe(state, &usage), ..MachineReports::default() }
+}
+
+async fn recent_responses(api: &Api) -> BTreeMap<AppName, RequestCounts> {
+    let requests = requests_all(api.consensus.id(), &api.members.peers.others(), None).await;
+    let mut responses: BTreeMap<AppName, RequestCounts> = BTreeMap::new();
+    for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {
+        responses.entry(row.app).or_default().add(&row.windows[2]);
+    }
+    responses
 }
 
 /// Without the problems as text, which [`offered_to`] adds.

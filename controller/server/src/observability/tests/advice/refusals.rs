@@ -5,6 +5,8 @@ use pontoon_api::query::AppQuery;
 use pontoon_api::{ErrorBody, Status, call};
 use pontoon_core::command::*;
 use pontoon_model::*;
+use pontoon_proto::HostUsage;
+use pontoon_proto::observed::{Observed, Symptom};
 
 use super::scene::{Scene, db, shop};
 use super::{apps, volumes};
@@ -67,6 +69,20 @@ async fn the_dashboard_asks_before_written_files_are_dismissed() {
     apps::files_block_a_renewal(&mut scene);
     let page = scene.page(TOKEN, "/apps/shop").await;
     assert!(page.contains("Each deploy and restart then deletes these files"), "{page}");
+}
+
+#[tokio::test]
+async fn a_token_for_one_app_gets_the_severe_findings_of_that_app_alone() {
+    let mut scene = Scene::start().await;
+    scene.deploy();
+    scene.apply(CreateApp { name: parsed("blog") });
+    let symptoms = [Symptom::PageFails { path: "/".into(), status: 500 }].into();
+    let observed = [(scene.servos()[0].id, Observed { symptoms, ..Observed::default() })].into();
+    scene.api.api.usage.record(&parsed("a"), HostUsage { observed, ..HostUsage::default() });
+    for (app, is_shown) in [("shop", true), ("blog", false)] {
+        scene.add_token(app, &format!("deploy:{app}"));
+        assert_eq!(scene.page(app, "/").await.contains("it has severe findings"), is_shown, "{app}");
+    }
 }
 
 #[tokio::test]
