@@ -40,7 +40,7 @@ impl DataCopy {
     /// The longest time whose writes a failure of the volumes' host can cost, as long as copies are made as they are now.
     pub fn most_lost(&self, state: &State, app: &AppName, now: Timestamp) -> Option<Duration> {
         let age = now.since(self.time()?);
-        let is_lost_already = state.volumes_of(app).is_some_and(|row| !is_left(state, &row.host));
+        let is_lost_already = state.volumes_of(app).is_some_and(|row| state.is_lost_or_removed(&row.host));
         Some(match (self, volume_replica::current(state, app)) {
             (Self::Archive(_) | Self::Snapshot(_), _) if is_lost_already => age,
             (Self::Replica(_), Some(replica)) => {
@@ -112,7 +112,9 @@ pub fn absent_replica<'a>(state: &'a State, row: &VolumesRow) -> Option<&'a Host
 /// The newest copy that is on no lost host.
 pub fn newest_copy(state: &State, row: &VolumesRow) -> Option<DataCopy> {
     let standby = state.standby_of(&row.app);
-    if let Some(standby) = standby.filter(|app| state.volumes_of(app).is_some_and(|own| is_left(state, &own.host))) {
+    if let Some(standby) =
+        standby.filter(|app| state.volumes_of(app).is_some_and(|own| !state.is_lost_or_removed(&own.host)))
+    {
         return Some(DataCopy::Standby(standby.clone()));
     }
     let replica = usable_replica(state, row);
@@ -122,12 +124,9 @@ pub fn newest_copy(state: &State, row: &VolumesRow) -> Option<DataCopy> {
     [restorable(state, row), replica].into_iter().flatten().max_by_key(DataCopy::time)
 }
 
-fn is_left(state: &State, host: &HostName) -> bool {
-    state.host(host).is_some_and(|host| host.state != HostState::Lost)
-}
-
 fn usable_replica(state: &State, row: &VolumesRow) -> Option<DataCopy> {
-    let replica = volume_replica::current(state, &row.app).filter(|replica| is_left(state, &replica.host))?;
+    let replica =
+        volume_replica::current(state, &row.app).filter(|replica| !state.is_lost_or_removed(&replica.host))?;
     let synced_at = replica.synced_at?;
     // Its host may have joined again without its files.
     let failover = VolumeAction::UseReplica { how: Default::default(), synced_at: None };
@@ -137,7 +136,7 @@ fn usable_replica(state: &State, row: &VolumesRow) -> Option<DataCopy> {
 
 fn is_there(state: &State, row: &VolumesRow, place: &Place) -> bool {
     match place {
-        Place::Host(host) => is_left(state, host),
+        Place::Host(host) => !state.is_lost_or_removed(host),
         Place::Storage(_) => volumes::is_apart(state, row, place),
     }
 }

@@ -186,6 +186,10 @@ impl State {
         self.hosts.get(name).is_some_and(|host| host.state == state)
     }
 
+    pub fn is_lost_or_removed(&self, name: &HostName) -> bool {
+        self.hosts.get(name).is_none_or(|host| host.state == HostState::Lost)
+    }
+
     /// Whether the servos of a host are to run elsewhere.
     pub fn is_left(&self, name: &HostName) -> bool {
         self.hosts.get(name).is_some_and(|host| host.is_left())

@@ -1,6 +1,6 @@
 //! Whether the drain of a host could end, with the hosts that the cluster has now.
 
-use pontoon_model::{BuildState, HostName, HostState, Timestamp};
+use pontoon_model::{BuildState, HostName, Timestamp};
 
 use super::outage::{self, Effect, Outage};
 use crate::data::volumes;
@@ -8,7 +8,7 @@ use crate::state::State;
 
 /// What has nowhere to go, one sentence each.
 pub fn obstacles(state: &State, host: &HostName, now: Timestamp) -> Vec<String> {
-    if state.host(host).is_none_or(|host| host.state == HostState::Lost) {
+    if state.is_lost_or_removed(host) {
         return Vec::new();
     }
     let mut found = Vec::new();

@@ -3,7 +3,7 @@
 use pontoon_core::State;
 use pontoon_core::data::restorable;
 use pontoon_model::operations::{Kind, Operation, StepResult};
-use pontoon_model::{Action, Advice, AppName, HostState, RestoreTo, advice};
+use pontoon_model::{Action, Advice, AppName, RestoreTo, advice};
 
 pub(super) fn of(state: &State, operation: &Operation) -> Vec<Advice> {
     let kind = operation.plan.kind;
@@ -17,7 +17,7 @@ fn sentence(state: &State, kind: Kind, app: &AppName, result: StepResult) -> Opt
         StepResult::Replaced(number) => {
             let replaced = state.replaced_volumes(state.data_owner(app), number)?;
             let (time, host) = (replaced.at, &replaced.host);
-            if state.host(host).is_none_or(|row| row.state == HostState::Lost) {
+            if state.is_lost_or_removed(host) {
                 return Some(
                     format!("the replaced data is on {host}, and can be brought back only if that returns").into(),
                 );

@@ -116,8 +116,7 @@ pub fn keep_or_dismiss(app: &AppName) -> Advice {
 pub fn if_out_of_reach(state: &State, app: &App) -> Option<Advice> {
     let waiting = set_aside_of(state, app).filter(|(_, copy)| copy.fate != Fate::Replaced);
     let hosts = BTreeSet::from_iter(waiting.map(|(host, _)| host));
-    let is_gone = |host: &&HostName| state.host(host).is_none_or(|row| row.state == HostState::Lost);
-    if hosts.is_empty() || !hosts.iter().all(is_gone) {
+    if hosts.is_empty() || !hosts.iter().all(|host| state.is_lost_or_removed(host)) {
         return None;
     }
     let names = Vec::from_iter(hosts.iter().map(|host| host.as_str())).join(" and ");

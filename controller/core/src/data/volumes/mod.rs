@@ -117,7 +117,7 @@ pub fn missing_host<'a>(state: &'a State, app: &AppName) -> Option<&'a HostName>
         // Its standby may already be promoted.
         VolumeAction::Failover { .. } => [None, None],
     };
-    needed.into_iter().flatten().find(|host| state.host(host).is_none_or(|host| host.state == HostState::Lost))
+    needed.into_iter().flatten().find(|host| state.is_lost_or_removed(host))
 }
 
 /// A move off a drained host, or a scheduled snapshot.

@@ -204,7 +204,7 @@ fn writes_lost(state: &State, leftovers: &[Leftover], app: &AppName) -> Option<P
     let message = format!("it may lack what it wrote {}", Vec::from_iter(failovers.map(describe)).join(", and "));
     let problem = Problem::of_app(Warning, Kind::WritesLost, app, message);
     if let Place::Host(host) = &newest.location.place
-        && state.host(host).is_none_or(|row| row.state == HostState::Lost)
+        && state.is_lost_or_removed(host)
     {
         let prune = Action::Prune { app: app.clone() };
         return Some(
