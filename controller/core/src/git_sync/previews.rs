@@ -86,7 +86,7 @@ impl State {
             check_scale(&Scale { count: Count::anywhere(*count), ..app.scale_of(process) })?;
         }
         if rules.members {
-            self.check_has_dashboard("previews that are not public and have no login are only for members, which")?;
+            self.check_has_dashboard("limiting previews to the project's members, which is the default,")?;
         }
         match (&rules.fork, rules.members || rules.login.is_some() || rules.is_fork_empty) {
             (Some(service), false) => {

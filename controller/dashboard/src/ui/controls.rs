@@ -177,19 +177,22 @@ const CONTROLS: &[(&str, &str, Place)] = &[
 const SETTINGS: [(&str, &str); 2] =
     [("own_failover=on", "Its DNS or proxy fails over by itself"), ("--saved", "I have saved it")];
 
-/// No page does what a command does with one of these.
-const ONLY_IN_TERMINAL: [&str; 4] = ["--into", "--help", "--scripts-only", "--cluster"];
+fn needs_terminal(words: &[&str]) -> bool {
+    match words {
+        // A link would lose what is to be run.
+        ["exec", .., last] => *last != "COMMAND",
+        // Only the form for a retry can force a deploy.
+        ["deploy", ".", "--force"] => true,
+        _ => words.iter().any(|word| ["--into", "--help", "--scripts-only", "--cluster"].contains(word)),
+    }
+}
 
 /// A link to the control that does what `command` does; `None` if that needs a terminal.
 pub(crate) fn instead_of(command: &str) -> Option<Markup> {
     let words = Vec::from_iter(command.strip_prefix("pontoon ")?.split(' '));
     let length = |row: &&(&str, &str, Place)| row.0.split(' ').count();
     let fitting = CONTROLS.iter().filter(|row| row.0.split(' ').eq(words.iter().copied().take(length(row))));
-    let row = fitting.max_by_key(length).filter(|_| !words.iter().any(|word| ONLY_IN_TERMINAL.contains(word)))?;
-    // A link would lose what is to be run.
-    if row.0 == "exec" && words.last() != Some(&"COMMAND") {
-        return None;
-    }
+    let row = fitting.max_by_key(length).filter(|_| !needs_terminal(&words))?;
     let is_newest_copy = matches!(words[..], ["volume", "restore", "--app", _] | ["db", "restore", _, "--latest"]);
     let usual = if is_newest_copy { "Recover" } else { row.1 };
     let control = SETTINGS.iter().find(|(word, _)| words.contains(word)).map_or(usual, |(_, label)| label);
@@ -315,6 +318,7 @@ mod tests {
         assert_eq!(link("pontoon db update db"), r#"<a href="/apps/db/data">“Update” under Data of db</a>"#);
         assert!(link("pontoon exec --app shop -- COMMAND").contains("Terminal"));
         assert_eq!(link("pontoon exec --app db 'bash service.sh reindex'"), "");
+        assert_eq!(link("pontoon deploy . --force"), "");
         assert!(link("pontoon db restore db --latest").contains("“Recover” under Data of db"));
         assert_eq!(link("pontoon logs --app ../<b>"), "the app's Logs");
         assert_eq!([link("pontoon rescue"), link("pontoon db restore db 2 --into copy"), link("ls")], [""; 3]);

@@ -142,7 +142,7 @@ impl Project {
         let used = self.disk_used.unwrap_or_default().0;
         let disk = Some(crate::MemoryBytes(used.saturating_add(used / 2).next_multiple_of(1 << 30)));
         let raise = crate::Action::SetDiskQuota { project: self.name.clone(), quota: Quota { disk, ..self.quota } };
-        crate::advice!("delete files or apps that it no longer needs, or run {}", raise)
+        crate::advice!("delete files or apps that the project no longer needs, or raise its quota with {}", raise)
     }
 
     pub fn running_deploy(&self) -> Option<&ProjectDeploy> {

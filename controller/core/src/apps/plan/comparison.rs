@@ -85,11 +85,11 @@ pub(super) fn objection(draft: &Draft<'_>, app: &App, deployment: &Deployment) -
             format!("run `pontoon finding dismiss {} --app {}`, and deploy again", id, app.name)
         }
         (ReleaseReason::Env { .. }, _) => {
-            "stage the change with `pontoon env set --stage`, and run `$ pontoon deploy --force`".to_owned()
+            "set the variables again with `pontoon env set --stage`, and then run `pontoon deploy . --force`".to_owned()
         }
         // A promotion cannot be retried.
         _ if was_preview(&draft.state, release) => format!(
-            "deploy the preview's source again, with `$ pontoon deploy --force`. The preview has ended; \
+            "deploy the preview's source again, with `pontoon deploy . --force`. The preview has ended; \
              `pontoon preview start {} --app {}` starts it again",
             release.number, app.name
         ),

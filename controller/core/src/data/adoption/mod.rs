@@ -121,7 +121,7 @@ pub fn if_out_of_reach(state: &State, app: &App) -> Option<Advice> {
     }
     let names = Vec::from_iter(hosts.iter().map(|host| host.as_str())).join(" and ");
     let prune = Action::Prune { app: state.data_owner(&app.name).clone() };
-    Some(advice!("they are out of reach on {names}; bring that back, or give them up with {}", prune))
+    Some(advice!("the cluster cannot reach these files on {names}. Bring the host back, or delete them with {}", prune))
 }
 
 fn automatic(app: &App) -> VolumeAction {

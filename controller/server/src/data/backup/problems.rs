@@ -98,7 +98,8 @@ fn unusable(row: &BackupsRow) -> Option<Problem> {
     };
     let problem = Problem::new(severity, Kind::BackupTargetUnusable, Problem::CLUSTER, what);
     Some(problem.next_step(advice!(
-        "fix that, as by entering a changed key with `pontoon backup set`. Then {} checks it again",
+        "fix the cause; if the target's key has changed, enter the new one with `pontoon backup set`. Then check the \
+         target again with {}",
         Action::CheckBackups
     )))
 }
