@@ -31,6 +31,8 @@ use setting::Scope;
 const NEXT_UPDATE: Duration = Duration::from_secs(120);
 /// The cluster gives the servos three minutes to stop.
 const RESTART_TIMEOUT: Duration = Duration::from_mins(4);
+/// The leader checks the sites every two seconds, and pauses for 30 s after a refused change.
+const SITES_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Args)]
 #[command(
@@ -74,6 +76,7 @@ pub(super) async fn run(session: &Session, args: ProtectArgs) -> anyhow::Result<
 }
 
 async fn protect(session: &Session, app: AppName, yes: &YesArg) -> anyhow::Result<()> {
+    until_sites_are_recorded(session).await?;
     let Verdict { mut needs, .. } = verdict(session, &app).await?;
     needs.push(app.clone());
     until_copied(session, &needs).await?;
@@ -122,6 +125,20 @@ impl Step {
         let Action::Protect { by, .. } = action else { return None };
         Some(Self { by, remedy: Remedy::of(&action)? })
     }
+}
+
+/// Right after a third site has joined, the gaps would still ask for copies that the cluster is about to make itself.
+async fn until_sites_are_recorded(session: &Session) -> anyhow::Result<()> {
+    let began = Instant::now();
+    // The previous version lacks this endpoint, and the verdict then says what to do.
+    while session.client.send(call::show_second_copies()).await.is_ok_and(|copies| copies.is_failover_stale) {
+        ensure!(
+            began.elapsed() < SITES_TIMEOUT,
+            "the leader has not recorded the latest change of sites, so nothing was changed; see `pontoon status`"
+        );
+        tokio::time::sleep(wait::POLL).await;
+    }
+    Ok(())
 }
 
 /// Waits for the copies that the cluster is making. The verdict says what hinders the others.

@@ -21,6 +21,9 @@ pub struct SecondCopies {
     pub apps: BTreeMap<AppName, bool>,
     /// How the copies take over. Null with hosts in one site, and until the upgrade from 1.1 is finalized.
     pub failover: Option<Failover>,
+    /// The sites have just changed, and `failover` follows within seconds.
+    #[serde(default)]
+    pub is_failover_stale: bool,
     /// What a write waits for: the longest round trip from a site to its nearest neighbour, if that was measured.
     pub round_trip_ms: Option<u32>,
     /// The data that lacks a copy, with what it would get in a cluster with three sites.

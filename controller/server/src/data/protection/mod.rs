@@ -9,16 +9,17 @@ use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::data::protection::{MissingCopy, SecondCopies, SetSecondCopies};
 use pontoon_api::data::volumes::Volume;
-use pontoon_core::State;
 use pontoon_core::command::{self, Command, ProtectionScope};
 use pontoon_core::data::protection::{self, Change};
 use pontoon_core::data::volumes;
+use pontoon_core::{State, level};
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Failover, MemoryBytes, ProjectName, Sites};
 
 use super::volumes::describe;
 use super::volumes::owner::Owner;
 use crate::apps::unkept;
+use crate::machines::controllers::votes;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -34,14 +35,23 @@ pub(crate) async fn show(Context(api): Context<Api>, caller: Caller, Snapshot(st
     let projects = state.projects().filter(|project| caller.can_read_project(project)).map(|row| row.name.clone());
     let of_project = |name| state.second_copies_of(&name).map(|is_on| (name, is_on));
     let apps = state.apps().filter(|app| caller.can_read(&app.name));
+    let failover = state.protection().sites.failover;
     Json(SecondCopies {
         enabled: state.protection().second_copies.unwrap_or(true),
         projects: projects.chain([ProjectName::of_other_apps()]).filter_map(of_project).collect(),
         apps: apps.filter_map(|app| Some((app.name.clone(), app.second_copies?))).collect(),
-        failover: state.protection().sites.failover,
+        failover,
+        is_failover_stale: state.feature_level() >= level::SECOND_COPIES && failover != possible_failover(&api, &state),
         round_trip_ms: longest_nearest(&state.protection().sites),
         missing: lacking.into_iter().map(|(owner, change)| cost(&state, owner, change, &measured)).collect(),
     })
+}
+
+/// What the sites allow now. The leader records it in the state.
+fn possible_failover(api: &Api, state: &State) -> Option<Failover> {
+    let members = api.consensus.members();
+    let voters = state.controllers().filter(|row| members.iter().any(|one| one.id == row.id && votes(one)));
+    protection::failover_of_sites(state, voters.map(|row| &row.site))
 }
 
 pub(crate) fn cost(state: &State, owner: &AppName, change: Change, measured: &[Volume]) -> MissingCopy {

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use pontoon_core::command::{Command, NoteSites};
-use pontoon_core::data::protection::{self, turns};
-use pontoon_core::{State, level};
+use pontoon_core::data::protection::turns;
+use pontoon_core::level;
 use pontoon_kit::next_tick;
 use pontoon_model::{SiteName, Sites};
 
 use crate::apps::maintenance;
 use crate::leader::{LeaderTask, Term};
-use crate::machines::controllers::votes;
 use crate::machines::network::Graph;
 use crate::rest::Api;
 
@@ -38,7 +37,7 @@ impl LeaderTask for Protector {
                 continue;
             }
             let known = &state.protection().sites;
-            let mut sites = Sites { failover: self.failover(&state), ..known.clone() };
+            let mut sites = Sites { failover: super::possible_failover(&self.0, &state), ..known.clone() };
             let is_settling = sites.failover != known.failover || changed_at.elapsed() < SETTLING;
             if sites.failover.is_none() {
                 sites.too_full.clear();
@@ -61,12 +60,6 @@ impl LeaderTask for Protector {
 }
 
 impl Protector {
-    fn failover(&self, state: &State) -> Option<pontoon_model::Failover> {
-        let members = self.0.consensus.members();
-        let voters = state.controllers().filter(|row| members.iter().any(|one| one.id == row.id && votes(one)));
-        protection::failover_of_sites(state, voters.map(|row| &row.site))
-    }
-
     async fn propose(&self, command: Command) {
         if let Err(error) = self.0.cluster.proposer.propose(command).await {
             tracing::warn!(%error, "cannot change the second copies; retrying");

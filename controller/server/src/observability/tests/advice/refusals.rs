@@ -86,6 +86,16 @@ async fn a_token_for_one_app_gets_the_severe_findings_of_that_app_alone() {
 }
 
 #[tokio::test]
+async fn the_failover_of_second_copies_is_stale_until_the_leader_has_recorded_the_sites() {
+    let mut scene = Scene::start().await;
+    for (failover, is_stale) in [(None, true), (Some(Failover::Manual), false)] {
+        scene.apply(NoteSites { sites: Sites { failover, ..Sites::default() } });
+        scene.publish();
+        assert_eq!(scene.api.run(call::show_second_copies()).await.1["is_failover_stale"], is_stale);
+    }
+}
+
+#[tokio::test]
 async fn a_setting_that_the_file_overrides_is_not_offered() {
     let mut scene = Scene::start().await;
     scene.deploy_with(|settings| {
