@@ -7,6 +7,11 @@ cd /app || { echo "build failed: /app is missing"; exit 1; }
 HOME=$(mktemp -d)
 export HOME
 
+# Any step may install Node's packages, as in `cd client && npm install`. With NODE_ENV=production, npm, Yarn 1 and pnpm
+# up to 9 would leave out those for development. The release drops them anyway. npm warns of the second setting.
+export NPM_CONFIG_INCLUDE=dev
+[[ ! ${PONTOON_MANAGER-} =~ ^(yarn|pnpm)$ ]] || export NPM_CONFIG_PRODUCTION=false
+
 readonly cache=/cache
 # How many restored trees stay in the cache for each app: this deploy's, the last one's, and a branch's.
 readonly cache_kept=3
@@ -34,8 +39,10 @@ run_hook() { # pre_compile|post_compile
 run_command() {
     [ -n "${PONTOON_COMMAND-}" ] || return 1
     step "Running $PONTOON_COMMAND"
-    # A command that installs Node's packages again must get those for development, too.
-    NPM_CONFIG_INCLUDE=dev YARN_PRODUCTION=false bash -o pipefail -ec "$PONTOON_COMMAND" 2>&1 | indent ||
+    # It may fetch Yarn 1 itself. Later versions refuse that setting.
+    local -a for_yarn=()
+    [ "${PONTOON_MANAGER-}" = yarn ] || for_yarn=(YARN_PRODUCTION=false)
+    env "${for_yarn[@]}" bash -o pipefail -ec "$PONTOON_COMMAND" 2>&1 | indent ||
         fail "the build command failed; its output is above"
 }
 

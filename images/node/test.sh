@@ -100,6 +100,51 @@ test_reuse() {
     pass "node: what an earlier build has left fails none, and variables in built files are reported"
 }
 
+test_caches() {
+    local -x PONTOON_INSTALL=$npm_install PONTOON_REUSE=1
+    local caches='node_modules/{.cache/entry,.cache/webpack/a,.vite/a,.astro/a}' record=node_modules/.cache/tsbuildinfo.json
+    source_with_packages
+    PONTOON_BUNDLE="mkdir -p node_modules/{.cache/webpack,.vite,.astro} && touch $caches $record" build node-24 "$source"
+    local -x PONTOON_BUNDLE="ls $caches && test ! -e $record"
+    build node-24 "$source"
+    output_has 'Packages unchanged'
+    source_with package.json '{"dependencies": {"ms": "2.1.3"}}'
+    build node-24 "$source"
+    output_has "Running $npm_install"
+    [ -z "$(find "$tree" -name webpack -o -name '.pontoon-caches')" ] || fail "caches ship: $(find "$tree")"
+    pass "node: the caches of bundlers outlive an installation, and TypeScript's record of its output does not"
+}
+
+test_npm_versions() {
+    local -x PONTOON_INSTALL=$npm_install PONTOON_BUNDLE='npm --version >used'
+    source_with package.json '{"engines": {"npm": "10.x"}, "dependencies": {"ms": "2.1.3"}}' .npmrc engine-strict=true
+    PONTOON_MANAGER_PACKAGE=npm@10.x build node-24 "$source"
+    grep -q '^10\.' "$tree/used" || fail "built with npm $(cat "$tree/used")"
+    source_with package.json '{"dependencies": {"ms": "2.1.3"}}'
+    PONTOON_MANAGER_PACKAGE='npm@>=9' build node-24 "$source"
+    [[ $(cat "$tree/used") = "$(in_servo node-24 'HOME=/tmp npm --version')" && $output != *Getting* ]] || fail "$output"
+    pass "node: another npm is fetched only if that of Node.js does not fit"
+}
+
+test_front_end_in_folder() {
+    local -x PONTOON_MANAGER PONTOON_MANAGER_PACKAGE PONTOON_BUNDLE
+    local registry client='{"devDependencies": {"which": "2.0.2"}}'
+    registry=$(in_servo node-24 'HOME=/tmp npm config get registry')
+    while read -r PONTOON_MANAGER PONTOON_MANAGER_PACKAGE; do
+        source_with package.json '{}' client/package.json "$client" .yarnrc "registry \"$registry\""
+        PONTOON_BUNDLE="cd client && $PONTOON_MANAGER install && node_modules/.bin/node-which node"
+        build node-24 "$source"
+        [ ! -e "$tree/client/node_modules/which" ] || fail "$PONTOON_MANAGER: a development package ships"
+    done <<'CASES'
+npm
+yarn yarn@1
+pnpm pnpm@9
+pnpm pnpm@10
+bun bun@1
+CASES
+    pass "node: a script that installs a front end's packages gets those for development, with each manager"
+}
+
 test_managers() {
     local -x PONTOON_MANAGER PONTOON_MANAGER_PACKAGE PONTOON_INSTALL PONTOON_REUSE=1
     local registry lock
@@ -108,7 +153,7 @@ test_managers() {
     while read -r PONTOON_MANAGER PONTOON_MANAGER_PACKAGE lock PONTOON_INSTALL; do
         source_with_packages .yarnrc "registry \"$registry\"" .yarnrc.yml "npmRegistryServer: $registry"
         for _ in unlocked locked reused; do
-            PONTOON_BUNDLE="$PONTOON_MANAGER run build" build node-24 "$source"
+            PONTOON_BUNDLE="$PONTOON_MANAGER run build" PONTOON_COMMAND="$PONTOON_MANAGER run build" build node-24 "$source"
             cp "$tree/$lock" "$source"
         done
         output_has 'Packages unchanged'
@@ -160,6 +205,9 @@ test_pages() {
 
 test_node
 test_reuse
+test_caches
+test_npm_versions
+test_front_end_in_folder
 test_managers
 test_previous_assets
 test_pages

@@ -48,8 +48,17 @@ download_manager() {
     mv -T "$part" "$manager_folder" 2>/dev/null || rm -rf "$part"
 }
 
+# Whether the npm that comes with Node.js is one that the app asks for. npm's own library reads the range.
+has_wanted_npm() {
+    [ "$PONTOON_MANAGER" = npm ] || return 1
+    node -e 'const [npm, version, range] = process.argv.slice(1);
+        process.exit(require("module").createRequire(npm)("semver").satisfies(version, range) ? 0 : 1)' \
+        "$(realpath "$(command -v npm)")" "$(npm --version)" "${PONTOON_MANAGER_PACKAGE#npm@}"
+}
+
 use_manager() {
     local all
+    ! has_wanted_npm || return 0
     all=$(cache_folder managers)
     find "$all" -mindepth 1 -maxdepth 1 -mtime +8 -exec rm -rf {} +
     # A range gets its newest version once a week.
@@ -82,6 +91,7 @@ install_node_packages() {
     node_tool clear
     for name in npm bun yarn pnpm; do cache_folder $name >/dev/null; done
     run_planned "$PONTOON_INSTALL"
+    node_tool restore-caches
     node_tool record "$key" "$marker"
 }
 

@@ -118,6 +118,8 @@ def main(command: str, *arguments: str) -> None:
         sys.exit(0 if workspace.is_complete(*arguments) else 1)
     elif command == "clear":
         workspace.clear()
+    elif command == "restore-caches":
+        workspace.restore_caches()
     elif command == "record":
         workspace.record(*arguments)
     elif command == "select":

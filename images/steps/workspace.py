@@ -21,6 +21,8 @@ CACHE = re.compile(f"/({'|'.join([AMONG_PACKAGES, *map(re.escape, os.environ.get
 GENERATED = re.compile(r"/node_modules/\.(prisma|nitro|package-lock\.json|yarn-|modules\.yaml|pnpm-workspace-state)")
 OF_MANAGER = re.compile(r"/(\.yarn/.*|\.yarnrc\.yml|[^/]*\.lockb?|package(-lock)?\.json|pnpm-[a-z]*\.yaml)$")
 MOST_CACHE_BYTES = 2 << 30
+# Where the caches among the packages are during an installation, which begins without node_modules.
+WAITING_CACHES = f"{APP}/.pontoon-caches"
 
 
 @dataclass
@@ -75,7 +77,7 @@ def stamps_below(roots: list[str]) -> dict[str, str]:
     stamps = dict.fromkeys(filter(os.path.isdir, roots), "")
     for root in list(stamps):
         stamps.update((entry.path, stamp(entry)) for entry in walk(root, lambda path: not is_cache(path)))
-    return {path: found for path, found in stamps.items() if found or not is_cache(path)}
+    return {path: found for path, found in stamps.items() if not is_cache(path)}
 
 
 def remove(paths: list[str]) -> None:
@@ -95,8 +97,11 @@ def take_source(source: str) -> None:
     caches = [entry.path for entry in walk(APP, is_own) if entry.is_dir(follow_symlinks=False) and is_cache(entry.path)]
     inner = (f"{root}/.{name}" for root in roots for name in ("cache", "vite", "astro"))
     measured = caches + list(filter(os.path.isdir, inner))
-    sizes = (entry.stat(follow_symlinks=False).st_size for one in measured for entry in walk(one, lambda _: True))
-    kept = set(roots + caches) if sum(sizes) <= MOST_CACHE_BYTES else set()
+    cached = [entry for one in measured for entry in walk(one, lambda _: True)]
+    size = sum(entry.stat(follow_symlinks=False).st_size for entry in cached)
+    kept = set(roots + caches) if size <= MOST_CACHE_BYTES else set()
+    # With these, TypeScript would not write again what the last build has written.
+    remove([entry.path for entry in cached if "tsbuildinfo" in entry.name])
     staying = with_parents(kept)
     passed = staying - kept
     remove([entry.path for entry in walk(APP, lambda path: path in passed) if entry.path not in staying])
@@ -111,7 +116,27 @@ def package_roots() -> list[str]:
 
 
 def clear() -> None:
-    remove([*Installed.read().roots, f"{PROJECT}/node_modules"])
+    """Removes the packages. Their caches wait for `restore_caches`: each tool knows when its own is out of date."""
+    roots = Installed.read().roots
+    folders = [folder for root in roots for folder in (root, f"{root}/.cache") if os.path.isdir(folder)]
+    for cache in [entry.path for folder in folders for entry in os.scandir(folder)]:
+        if is_cache(cache) and cache != str(RECORD.parent):
+            waiting = Path(WAITING_CACHES, os.path.relpath(cache, APP))
+            waiting.parent.mkdir(parents=True, exist_ok=True)
+            os.rename(cache, waiting)
+    remove([*roots, f"{PROJECT}/node_modules"])
+
+
+def restore_caches() -> None:
+    """What the installation has written in their place stays."""
+    if not os.path.isdir(WAITING_CACHES):
+        return
+    for waiting in [entry.path for entry in walk(WAITING_CACHES, lambda path: not is_cache(path))]:
+        cache = Path(APP, os.path.relpath(waiting, WAITING_CACHES))
+        if is_cache(waiting) and not os.path.lexists(cache):
+            cache.parent.mkdir(parents=True, exist_ok=True)
+            os.rename(waiting, cache)
+    remove([WAITING_CACHES])
 
 
 def written_since(marker: str) -> list[str]:
