@@ -100,11 +100,22 @@ install_with_uv() {
         fail "uv could not install the packages of pyproject.toml; its message is above.$(advice)"
 }
 
+# Poetry goes on after a package has failed, so the cause may be thousands of lines above its end.
+fail_after_poetry() {
+    local packages
+    packages=$(sed -nE 's/.*(--use-pep517 "|installation candidates for |^Cannot install )([[:alnum:]_.-]*[[:alnum:]]).*/\2/p' \
+        "$HOME/pip.log" | awk '!seen[$0]++' | paste -sd ' ')
+    step "Poetry's first error ends with"
+    sed -E '/^ *(- (Installing|Updating|Downgrading) |$)/d; /^(Note: This error originates|Cannot install )/q' \
+        "$HOME/pip.log" | tail -n 12 | cut -c 1-300 | indent
+    fail "Poetry could not install ${packages:-the packages of pyproject.toml}; its error is repeated above.$(advice)"
+}
+
 install_with_poetry() {
     get_tool poetry
     step "Installing packages with Poetry"
-    poetry install --only main --no-root --no-interaction --no-ansi 2>&1 | indent ||
-        fail "Poetry could not install the packages of pyproject.toml; its message is above"
+    poetry install --only main --no-root --no-interaction --no-ansi 2>&1 | tee "$HOME/pip.log" | indent ||
+        fail_after_poetry
 }
 
 install_with_pipenv() {

@@ -59,6 +59,10 @@ python = "^3.11"
 packaging = "*"'
     PONTOON_INSTALLER=poetry build python-3.13 "$source"
     output_has 'packaging=='
+    # It has no wheel for this Python, and does not compile.
+    echo 'pyyaml = "5.4.1"' >>"$source/pyproject.toml"
+    PONTOON_INSTALLER=poetry build_fails python-3.13 "$source" 'Poetry could not install pyyaml;'
+    grep -q cython_sources <(tail -n 5 <<<"$output") || fail "the cause should be at the end: $output"
     source_with main.py "$app" Pipfile '[packages]
 packaging = "*"'
     PONTOON_INSTALLER=pipenv build python-3.13 "$source"
