@@ -105,7 +105,11 @@ pub(super) fn effect(action: &Action) -> String {
         }
         Action::Protect { by, .. } => {
             let restart = if Remedy::restarts(*by) { " It restarts once." } else { "" };
-            Remedy::of(action).map(|remedy| format!("{remedy}.{restart}")).unwrap_or_default()
+            let limit = match by {
+                pontoon_model::Safeguard::SecondServo(_) => "",
+                _ => " Nothing takes over while most controllers are down, so these must be in three sites.",
+            };
+            Remedy::of(action).map(|remedy| format!("{remedy}.{restart}{limit}")).unwrap_or_default()
         }
         Action::MakeBackup => "The cluster's state is copied to the backup target now.".into(),
         Action::CheckBackups => "The cluster looks for all its files in the backup target. Nothing is changed.".into(),

@@ -222,13 +222,13 @@ fn state(member: &Member) -> String {
     member.reason.as_ref().map_or_else(|| member.state.to_string(), |reason| format!("{} ({reason})", member.state))
 }
 
-/// What a replicated service survives, and what stands in the way of more.
+/// Where a replicated service has its members. Only `status --sites` says what it survives, as that needs a quorum.
 pub(super) fn summary(service: &Service) -> Option<String> {
     let replication = service.replication.as_ref()?;
     let hosts: Vec<&str> = replication.members.iter().map(|member| member.host.as_str()).collect();
     let mut text = format!("{} has members on {}", service.name, hosts.join(", "));
     if replication.survives == Survives::Site {
-        text += ", and survives the loss of a site";
+        text += ", each in its own site";
     } else if replication.strict {
         text += ", and takes writes only while both run";
     }
@@ -253,7 +253,7 @@ pub(super) fn show(replication: &Replication) -> String {
         table(["MEMBER", "ROLE", "HOST", "SITE", "SERVO", "LAG", "STATE"], replication.members.iter().map(row));
     text += &match replication.failover_possible {
         true if replication.strict => "\n\nfailover: possible now; commits then wait for the second member".to_owned(),
-        true => format!("\n\nfailover: possible now; it survives the loss of a {}", replication.survives),
+        true => "\n\nfailover: possible now".to_owned(),
         false => "\n\nfailover: not possible now".to_owned(),
     };
     if let Some(reason) = &replication.reason {

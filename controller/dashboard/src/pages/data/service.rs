@@ -40,8 +40,8 @@ pub(crate) fn kind_name(kind: &str) -> &str {
 pub(super) fn copies(service: &Service, data: Option<&AppData>) -> Markup {
     match (&service.replication, &service.standby, &service.standby_of) {
         _ if service.replaced => badge(Tone::Neutral, "replaced by its standby"),
-        (Some(Replication { survives: Survives::Site, .. }), ..) => badge(Tone::Good, "survives a site"),
-        (Some(Replication { survives: Survives::Host, .. }), ..) => badge(Tone::Warning, "survives only a host"),
+        (Some(Replication { survives: Survives::Site, .. }), ..) => badge(Tone::Good, "each in its own site"),
+        (Some(Replication { survives: Survives::Host, .. }), ..) => badge(Tone::Warning, "some in one site"),
         (Some(Replication { single_copy: true, .. }), ..) => badge(Tone::Warning, "only one copy now"),
         (Some(Replication { strict: true, failover_possible: true, .. }), ..) => badge(Tone::Good, "always two copies"),
         (Some(_), ..) => badge(Tone::Warning, "no failover now"),
