@@ -458,7 +458,7 @@ mod tests {
 
     fn edge() -> EdgeTable {
         let entries = [
-            EdgeEntry::Domain { domain: "a.b/c".parse().unwrap(), route: "x.y".to_owned() },
+            EdgeEntry::Domain { domain: "a.b/c".parse().unwrap(), route: "x.y".to_owned(), strips_prefix: false },
             EdgeEntry::App { app: AppName::new("a").unwrap(), traffic: Traffic::default() },
             EdgeEntry::Keys(vec![Secret("k".to_owned())]),
         ];

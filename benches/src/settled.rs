@@ -67,7 +67,15 @@ pub(crate) fn with_one_servo_silent(state: &State) -> Result<State> {
     let mut builder = StateBuilder::on(state.clone());
     let exit = Exit { code: 1, reason: "ended".into(), last_lines: Vec::new() };
     let status = ServoStatus::exited(exit);
-    let report = ServoReport { servo: id, status, address: None, restarts: 1, limits_enforced: true, waits_for: None };
+    let report = ServoReport {
+        servo: id,
+        status,
+        address: None,
+        restarts: 1,
+        limits_enforced: true,
+        waits_for: None,
+        other_ports: 0,
+    };
     builder.apply(ReportServos { host, incarnation: Incarnation(1), reports: vec![report] })?;
     Ok(builder.state)
 }
@@ -225,8 +233,15 @@ impl StateBuilder {
         // Each of the 10,000 hosts has its own address, so ports may repeat.
         let n = servo.id.0;
         let address = Some(SocketAddr::from(([10, (n >> 16) as u8, (n >> 8) as u8, n as u8], 20_000)));
-        let reports =
-            vec![ServoReport { servo: servo.id, status, address, restarts: 0, limits_enforced: true, waits_for: None }];
+        let reports = vec![ServoReport {
+            servo: servo.id,
+            status,
+            address,
+            restarts: 0,
+            limits_enforced: true,
+            waits_for: None,
+            other_ports: 0,
+        }];
         self.apply(ReportServos { host: servo.host.clone(), incarnation: Incarnation(1), reports }).map(drop)
     }
 }

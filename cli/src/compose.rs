@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Component, Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, ensure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use pontoon_api::builds::source::{MAX_ENTRIES, MAX_IMAGE_PACKED, MAX_IMAGE_UNPACKED};
-use pontoon_source::compose::{Entry, FILES, Kind, Project, Selection, Settings, Tree, Values};
+use pontoon_model::Digest;
+use pontoon_source::compose::{Entry, Found, Kind, Project, Selection, Settings, Tree, Values};
 use pontoon_source::ignore_rules::Scope;
 use tar::{Builder, EntryType, Header};
 use tempfile::NamedTempFile;
@@ -22,8 +24,27 @@ pub(crate) fn is_compose_file(path: &Path) -> bool {
         && path.extension().is_some_and(|end| end.eq_ignore_ascii_case("yaml") || end.eq_ignore_ascii_case("yml"))
 }
 
-pub(crate) fn find_in(folder: &Path) -> Option<PathBuf> {
-    FILES.iter().map(|name| folder.join(name)).find(|path| path.is_file())
+pub(crate) fn find_in(folder: &Path) -> Found {
+    let files = fs::read_dir(folder).into_iter().flatten().flatten().filter(|entry| entry.path().is_file());
+    let names = Vec::from_iter(files.filter_map(|entry| entry.file_name().into_string().ok()));
+    std::path::absolute(folder).map(|folder| Found::among(&Disk::default(), &folder, &names)).unwrap_or_default()
+}
+
+/// The same for a folder in each clone of a repository, and otherwise only for one path.
+pub(crate) fn identity_of(folder: &Path) -> Digest {
+    let git = |arguments: &[&str]| {
+        let output = Command::new("git").arg("-C").arg(folder).args(arguments).stdin(Stdio::null()).output().ok()?;
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    };
+    let in_repository = git(&["remote", "get-url", "origin"]).zip(git(&["rev-parse", "--show-prefix"]));
+    let path = || folder.canonicalize().unwrap_or(folder.to_owned()).display().to_string();
+    Digest::of(in_repository.map_or_else(path, |(url, inside)| format!("{} {inside}", repository_of(&url))).as_bytes())
+}
+
+/// Without what differs between its SSH and HTTPS URLs, and without a login.
+fn repository_of(url: &str) -> String {
+    let place = url.rsplit("://").next().unwrap_or(url).rsplit('@').next().unwrap_or(url);
+    place.trim_end_matches('/').trim_end_matches(".git").replacen(':', "/", 1).to_ascii_lowercase()
 }
 
 /// The files of this machine. It remembers what it was asked for, so that an upload can give the same answers.
@@ -68,6 +89,9 @@ impl Tree for Disk {
     }
 
     fn below(&self, folder: &Path, selection: Selection) -> anyhow::Result<Vec<PathBuf>> {
+        if !folder.is_dir() {
+            return Ok(Vec::new());
+        }
         let walk =
             || ignore::WalkBuilder::new(folder).standard_filters(false).build().skip(1).take(MAX_ENTRIES as usize + 1);
         let listed = match selection {

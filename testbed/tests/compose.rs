@@ -1,5 +1,6 @@
 //! A compose file in real containers.
 
+mod dialects;
 mod dumps;
 mod group;
 

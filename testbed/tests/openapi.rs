@@ -36,6 +36,7 @@ const LEFT_OUT: [&str; 29] = [
     "DownloadSource",
     "ConnectGit",
     "InspectGit",
+    "InspectGitProject",
     "FindRepositories",
     "ConnectProvider",
     "CheckDns",

@@ -177,7 +177,7 @@ mod tests {
         let mut journal = open(folder).unwrap();
         let change = |memory: &mut Memory| {
             memory.incarnation = Incarnation(3);
-            memory.ports.adopt(ServoId(1), 20_001);
+            memory.ports.adopt((ServoId(1), 0), 20_001);
             let exit = Exit { code: 4, reason: "exited".into(), last_lines: vec!["oh".into()] };
             memory.begun = [(ServoId(2), None), (ServoId(3), Some(exit))].into();
             memory.assignment = Some(Assignment {
@@ -285,7 +285,7 @@ mod tests {
         // The first layout, which has no level.
         memory.assignment.as_mut().unwrap().level = 0;
         memory.ports.release(ServoId(1), Timestamp(5));
-        memory.ports.adopt(ServoId(2), 20_002);
+        memory.ports.adopt((ServoId(2), 0), 20_002);
         let outcome = BuildOutcome::Failed { reason: "why".into(), last_lines: vec!["boom".into()] };
         memory.ended_builds = [(BuildId(5), outcome)].into();
         let bytes = wire::encode(&memory).unwrap();

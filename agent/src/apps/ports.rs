@@ -16,11 +16,15 @@ use serde::{Deserialize, Serialize};
 pub const PORT_REST: Duration = Duration::from_secs(120);
 
 /// The ports in use and the resting ones. Part of the journal.
+#[pontoon_model::wire]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ports {
     leases: BTreeMap<ServoId, u16>,
     /// Released ports, with the time of the release.
     resting: BTreeMap<u16, Timestamp>,
+    /// How many of the ports after a servo's own it has, too.
+    #[since(8)]
+    others: BTreeMap<ServoId, u8>,
 }
 
 /// There is no free port.
@@ -41,11 +45,16 @@ impl Ports {
         self.leases.get(&servo).copied()
     }
 
-    /// The servo's port, or a new one if it has none. The new one is random: `pick(n)` returns an index below n.
-    /// `is_free` tells whether no other program uses a port.
+    /// How many of the ports after its own a servo has, too.
+    pub fn others_of(&self, servo: ServoId) -> u8 {
+        self.others.get(&servo).copied().unwrap_or_default()
+    }
+
+    /// The servo's port, or a new one if it has none, with the `others` that follow it. The new one is random:
+    /// `pick(n)` returns an index below n. `is_free` tells whether no other program uses a port.
     pub fn lease(
         &mut self,
-        servo: ServoId,
+        (servo, others): (ServoId, u8),
         range: &RangeInclusive<u16>,
         now: Timestamp,
         mut pick: impl FnMut(usize) -> usize,
@@ -54,59 +63,52 @@ impl Ports {
         if let Some(port) = self.of(servo) {
             return Ok(port);
         }
-        let taken: BTreeSet<u16> = self.leases.values().copied().collect();
-        let mut fresh: Vec<u16> =
-            range.clone().filter(|port| !taken.contains(port) && !self.resting.contains_key(port)).collect();
-        while !fresh.is_empty() {
-            let port = fresh.swap_remove(pick(fresh.len()).min(fresh.len() - 1));
-            if is_free(port) {
-                self.leases.insert(servo, port);
-                return Ok(port);
-            }
-        }
-        let mut rested: Vec<(Timestamp, u16)> = self
-            .resting
-            .iter()
-            .filter(|(port, since)| range.contains(port) && now.since(**since) >= PORT_REST)
-            .map(|(port, since)| (*since, *port))
-            .collect();
-        rested.sort_unstable();
-        match rested.into_iter().find(|(_, port)| is_free(*port)) {
-            Some((_, port)) => {
-                self.resting.remove(&port);
-                self.leases.insert(servo, port);
-                Ok(port)
-            }
-            None => Err(NoPort {
-                first: *range.start(),
-                last: *range.end(),
-                leased: self.leases.len(),
-                resting: self.resting.len(),
-            }),
-        }
+        let taken: BTreeSet<u16> = self.leases().flat_map(|(servo, port)| block(port, self.others_of(servo))).collect();
+        let last_use = |first: u16| block(first, others).filter_map(|port| self.resting.get(&port)).max().copied();
+        let fits = |first: &u16| {
+            first.checked_add(others.into()).is_some_and(|last| range.contains(&last))
+                && !block(*first, others).any(|port| taken.contains(&port))
+        };
+        let (mut fresh, mut rested): (Vec<u16>, Vec<u16>) =
+            range.clone().filter(fits).partition(|first| last_use(*first).is_none());
+        rested.retain(|first| last_use(*first).is_some_and(|since| now.since(since) >= PORT_REST));
+        rested.sort_by_key(|first| last_use(*first));
+        let random = std::iter::from_fn(|| {
+            (!fresh.is_empty()).then(|| fresh.swap_remove(pick(fresh.len()).min(fresh.len() - 1)))
+        });
+        let Some(port) = random.chain(rested).find(|first| block(*first, others).all(&is_free)) else {
+            let (first, last) = (*range.start(), *range.end());
+            return Err(NoPort { first, last, leased: taken.len(), resting: self.resting.len() });
+        };
+        self.adopt((servo, others), port);
+        Ok(port)
     }
 
-    /// Records the port of a running servo that was found after the journal was lost.
-    pub fn adopt(&mut self, servo: ServoId, port: u16) {
+    /// Also records the ports of a running servo that was found after the journal was lost.
+    pub fn adopt(&mut self, (servo, others): (ServoId, u8), port: u16) {
         self.leases.entry(servo).or_insert(port);
-        self.resting.remove(&port);
+        self.others.extend((others > 0).then_some((servo, others)));
+        for port in block(port, others) {
+            self.resting.remove(&port);
+        }
     }
 
-    /// Releases the servo's port, after the servo has gone or if another program uses the port. Returns whether it had
-    /// one.
+    /// Releases the servo's ports, after the servo has gone or if another program uses one. Returns whether it had
+    /// any.
     pub fn release(&mut self, servo: ServoId, now: Timestamp) -> bool {
-        match self.leases.remove(&servo) {
-            Some(port) => {
-                self.resting.insert(port, now);
-                true
-            }
-            None => false,
-        }
+        let Some(first) = self.leases.remove(&servo) else { return false };
+        let others = self.others.remove(&servo).unwrap_or_default();
+        self.resting.extend(block(first, others).map(|port| (port, now)));
+        true
     }
 
     pub fn leases(&self) -> impl Iterator<Item = (ServoId, u16)> + '_ {
         self.leases.iter().map(|(servo, port)| (*servo, *port))
     }
+}
+
+fn block(first: u16, others: u8) -> RangeInclusive<u16> {
+    first..=first.saturating_add(others.into())
 }
 
 #[cfg(test)]
@@ -116,7 +118,7 @@ mod tests {
     const RANGE: RangeInclusive<u16> = 20_000..=20_002;
 
     fn lease(ports: &mut Ports, servo: u64, now_s: u64) -> Result<u16, NoPort> {
-        ports.lease(ServoId(servo), &RANGE, Timestamp(now_s * 1000), |_| 0, |_| true)
+        ports.lease((ServoId(servo), 0), &RANGE, Timestamp(now_s * 1000), |_| 0, |_| true)
     }
 
     #[test]
@@ -151,10 +153,23 @@ mod tests {
     }
 
     #[test]
+    fn the_other_ports_of_a_servo_follow_its_own_and_rest_with_it() {
+        let mut ports = Ports::default();
+        let two =
+            |ports: &mut Ports, servo| ports.lease((ServoId(servo), 1), &RANGE, Timestamp(0), |n| n - 1, |_| true);
+        assert_eq!((two(&mut ports, 1), ports.others_of(ServoId(1))), (Ok(20_001), 1));
+        assert!(two(&mut ports, 2).is_err(), "one port is left");
+        assert_eq!(lease(&mut ports, 3, 0), Ok(20_000));
+        ports.release(ServoId(1), Timestamp(0));
+        assert!(lease(&mut ports, 4, 100).is_err(), "both rest");
+        assert_eq!([4, 5].map(|servo| lease(&mut ports, servo, 120).unwrap()), [20_001, 20_002]);
+    }
+
+    #[test]
     fn ports_of_other_programs_are_skipped() {
         let mut ports = Ports::default();
-        let port = ports.lease(ServoId(1), &RANGE, Timestamp(0), |n| n - 1, |port| port == 20_001).unwrap();
+        let port = ports.lease((ServoId(1), 0), &RANGE, Timestamp(0), |n| n - 1, |port| port == 20_001).unwrap();
         assert_eq!(port, 20_001);
-        assert!(ports.lease(ServoId(2), &RANGE, Timestamp(0), |_| 7, |port| port == 20_001).is_err());
+        assert!(ports.lease((ServoId(2), 0), &RANGE, Timestamp(0), |_| 7, |port| port == 20_001).is_err());
     }
 }

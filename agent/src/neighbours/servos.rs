@@ -1,9 +1,11 @@
 //! Connects the tunnels of balancers to the servos of this host, so that no request crosses sites in plain text.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use pontoon_kit::{Role, tls};
+use pontoon_model::ServoReport;
 use pontoon_proto::network::{ServoReply, ServoRequest};
 use pontoon_relay::frame;
 use tokio::net::TcpStream;
@@ -23,7 +25,11 @@ pub(super) async fn serve(mut tunnel: tls::Stream, board: BoardFeed) -> io::Resu
     }
     pontoon_relay::keep_alive(tunnel.socket())?;
     let ServoRequest { servo, address } = timeout(REQUEST_TIMEOUT, frame::read(&mut tunnel)).await??;
-    let is_here = board.borrow().servos.get(&servo).is_some_and(|report| report.address == Some(address));
+    let has_address = |report: &ServoReport| {
+        let offset = |own: SocketAddr| address.port().checked_sub(own.port()).filter(|_| own.ip() == address.ip());
+        report.address.and_then(offset).is_some_and(|offset| offset <= report.other_ports.into())
+    };
+    let is_here = board.borrow().servos.get(&servo).is_some_and(|report| has_address(report));
     let connected = if is_here { timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await.ok() } else { None };
     let Some(Ok(mut stream)) = connected else { return frame::write(&mut tunnel, &ServoReply::Refused).await };
     stream.set_nodelay(true)?;

@@ -201,7 +201,15 @@ mod tests {
     /// Reads the log of servo 1, which has the given status. Returns its lines, and how the log ended.
     async fn log(runtime: FakeRuntime, status: ServoStatus, follow: bool) -> (Vec<String>, Result<(), String>) {
         let servo = ServoId(1);
-        let report = ServoReport { servo, status, address: None, restarts: 0, limits_enforced: true, waits_for: None };
+        let report = ServoReport {
+            servo,
+            status,
+            address: None,
+            restarts: 0,
+            limits_enforced: true,
+            waits_for: None,
+            other_ports: 0,
+        };
         let board =
             Board { servos: [(servo, Arc::new(report))].into(), one_offs: [servo].into(), ..Default::default() };
         let (_board, feed) = watch::channel(Arc::new(board));

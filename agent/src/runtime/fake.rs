@@ -178,6 +178,7 @@ impl FakeRuntime {
             published: address,
             probe: address,
             limits_enforced: false,
+            other_ports: 0,
         };
         let mut inner = self.inner();
         inner.servos.insert(servo, FakeServo { found: found.clone(), listener });

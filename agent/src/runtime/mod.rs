@@ -47,6 +47,8 @@ pub struct Found {
     pub state: FoundState,
     /// The address and port of the host at which it is published.
     pub published: Option<SocketAddr>,
+    /// How many of the ports after that one are its own, too.
+    pub other_ports: u8,
     /// The address of the servo itself, for health checks. A proxy of the runtime could accept connections before the
     /// servo does.
     pub probe: Option<SocketAddr>,

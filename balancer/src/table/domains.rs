@@ -11,21 +11,24 @@ pub(super) struct Domains {
     places: papaya::HashMap<Box<str>, Arc<[PathRoute]>>,
 }
 
+#[derive(Clone)]
 struct PathRoute {
     /// As in [`Domain::path`].
     path: Box<str>,
     /// Host name of the route.
     route: Box<str>,
+    /// How many bytes are removed from the beginning of a path.
+    prefix: usize,
 }
 
 impl Domains {
     /// The route for `path` on exactly this `host`.
-    pub(super) fn exact<T>(&self, host: &str, path: &str, found: impl FnOnce(&str) -> T) -> Option<T> {
+    pub(super) fn exact<T>(&self, host: &str, path: &str, found: impl FnOnce(&str, usize) -> T) -> Option<T> {
         self.search(host, path, found)
     }
 
     /// The route for `path` on a wildcard that covers `host`. It stands for one label, as in certificates.
-    pub(super) fn wild<T>(&self, host: &str, path: &str, found: impl FnOnce(&str) -> T) -> Option<T> {
+    pub(super) fn wild<T>(&self, host: &str, path: &str, found: impl FnOnce(&str, usize) -> T) -> Option<T> {
         let dot = host.find('.')?;
         self.search(&host[dot..], path, found)
     }
@@ -34,9 +37,10 @@ impl Domains {
         self.places.is_empty()
     }
 
-    pub(super) fn put(&self, domain: &Domain, route: &str) {
+    pub(super) fn put(&self, domain: &Domain, route: &str, strips_prefix: bool) {
         let mut places = self.others(domain);
-        places.push(PathRoute { path: domain.path().into(), route: route.into() });
+        let prefix = if strips_prefix { domain.path().trim_end_matches('/').len() } else { 0 };
+        places.push(PathRoute { path: domain.path().into(), route: route.into(), prefix });
         // Of paths with the same length only one can match.
         places.sort_by_key(|place| std::cmp::Reverse(place.path.len()));
         self.places.pin().insert(key(domain).into(), places.into());
@@ -52,18 +56,17 @@ impl Domains {
         }
     }
 
-    fn search<T>(&self, key: &str, path: &str, found: impl FnOnce(&str) -> T) -> Option<T> {
+    fn search<T>(&self, key: &str, path: &str, found: impl FnOnce(&str, usize) -> T) -> Option<T> {
         let places = self.places.pin();
         let place = places.get(key)?.iter().find(|place| is_below(path, &place.path))?;
-        Some(found(&place.route))
+        Some(found(&place.route, place.prefix))
     }
 
     /// The other paths on the domain's host.
     fn others(&self, domain: &Domain) -> Vec<PathRoute> {
         let places = self.places.pin();
         let all = places.get(key(domain)).map(|places| places.iter()).into_iter().flatten();
-        let others = all.filter(|place| *place.path != *domain.path());
-        others.map(|place| PathRoute { path: place.path.clone(), route: place.route.clone() }).collect()
+        all.filter(|place| *place.path != *domain.path()).cloned().collect()
     }
 }
 
@@ -72,7 +75,7 @@ fn key(domain: &Domain) -> &str {
 }
 
 /// Whether `path` is `prefix` or below it, comparing whole segments.
-fn is_below(path: &str, prefix: &str) -> bool {
+pub(crate) fn is_below(path: &str, prefix: &str) -> bool {
     prefix == "/" || path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
@@ -83,13 +86,14 @@ mod tests {
     fn domains(all: &[(&str, &str)]) -> Domains {
         let domains = Domains::default();
         for (domain, route) in all {
-            domains.put(&domain.parse().unwrap(), route);
+            domains.put(&domain.parse().unwrap(), route, false);
         }
         domains
     }
 
     fn find(domains: &Domains, host: &str, path: &str) -> Option<String> {
-        domains.exact(host, path, str::to_owned).or_else(|| domains.wild(host, path, str::to_owned))
+        let route = |route: &str, _| route.to_owned();
+        domains.exact(host, path, route).or_else(|| domains.wild(host, path, route))
     }
 
     #[test]
@@ -127,7 +131,7 @@ mod tests {
     #[test]
     fn a_domain_moves_to_another_route_in_one_step() {
         let domains = domains(&[("a.b", "one")]);
-        domains.put(&"a.b".parse().unwrap(), "other");
+        domains.put(&"a.b".parse().unwrap(), "other", false);
         assert_eq!(find(&domains, "a.b", "/").as_deref(), Some("other"));
     }
 }

@@ -13,6 +13,7 @@ mod choose;
 mod domains;
 mod edge;
 mod guard;
+mod htpasswd;
 mod list;
 mod packed;
 mod pick;
@@ -41,6 +42,7 @@ pub use app::{App, Settings};
 use change::IncomingTable;
 pub use choose::{Draw, ServoFilter};
 use domains::Domains;
+pub(crate) use domains::is_below;
 pub use edge::PortEntry;
 use edge::{Change, Edge};
 pub use list::List;
@@ -146,13 +148,19 @@ impl Table {
     /// The route for `path` on `host` (in lower case, without port): by custom domain, by the route's own host name, or
     /// by wildcard.
     pub fn find(&self, host: &str, path: &str) -> Option<Arc<Route>> {
+        self.find_with_prefix(host, path).map(|(route, _)| route)
+    }
+
+    /// Also returns how many bytes at the beginning of `path` the app does not get.
+    pub(crate) fn find_with_prefix(&self, host: &str, path: &str) -> Option<(Arc<Route>, usize)> {
+        let own = || Some((self.route(host)?, 0));
         // The usual case in small clusters.
         if self.domains.is_empty() {
-            return self.route(host);
+            return own();
         }
-        let route = |host: &str| self.route(host);
+        let route = |host: &str, prefix| Some((self.route(host)?, prefix));
         let exact = self.domains.exact(host, path, route).flatten();
-        exact.or_else(|| self.route(host)).or_else(|| {
+        exact.or_else(own).or_else(|| {
             // No app has the dashboard's name itself, but its wildcard may cover it.
             self.domains.wild(host, path, route).flatten().filter(|_| !self.sign_in.is_dashboard(host))
         })
@@ -223,7 +231,7 @@ impl Table {
     fn apply_change(&self, change: Change<'_>) {
         match change {
             Change::Put(entry) => match &**entry {
-                EdgeEntry::Domain { domain, route } => self.domains.put(domain, route),
+                EdgeEntry::Domain { domain, route, strips_prefix } => self.domains.put(domain, route, *strips_prefix),
                 EdgeEntry::App { app, traffic } => self.updater.lock().set_traffic(app, Some(traffic.clone())),
                 EdgeEntry::Access { app, access } => self.updater.lock().set_access(app, Some(access.clone())),
                 EdgeEntry::Certificate(certificate) => self.secrets.put_certificate(certificate),

@@ -5,7 +5,7 @@ use super::support::servo::Servo;
 use super::support::{Fixture, route};
 
 fn domain(domain: &str, route: &str) -> EdgeEntry {
-    EdgeEntry::Domain { domain: domain.parse().unwrap(), route: route.to_owned() }
+    EdgeEntry::Domain { domain: domain.parse().unwrap(), route: route.to_owned(), strips_prefix: false }
 }
 
 async fn asked(fixture: &Fixture, host: &str, path: &str) -> Message {
@@ -64,4 +64,23 @@ async fn a_removed_domain_is_unknown_at_once_and_domains_survive_a_restart() {
     let again = pontoon_balancer::Balancer::start(config).await.unwrap();
     assert_eq!(ask(again.address(), &get("example.org")).await.text(), "shop");
     again.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_prefix_is_removed_and_an_app_may_serve_only_some_paths() {
+    let (fixture, servo) = (Fixture::start().await, Servo::answering("api").await);
+    fixture.route(1, vec![route("api.localhost", &[servo.address])]);
+    let (domain, route) = ("example.org/v1".parse().unwrap(), "api.localhost".to_owned());
+    fixture.treat(1, Traffic::default(), vec![EdgeEntry::Domain { domain, route, strips_prefix: true }]);
+    for (at, (path, seen)) in [("/v1/a?b", "/a?b"), ("/v1", "/"), ("/v1?b", "/?b")].into_iter().enumerate() {
+        assert_eq!(asked(&fixture, "example.org", path).await.text(), "api");
+        let request = &servo.seen.requests()[at];
+        assert_eq!(request.first_line(), format!("GET {seen} HTTP/1.1"));
+        assert_eq!(request.header("x-forwarded-prefix"), Some("/v1"));
+    }
+    let access = pontoon_model::Access { paths: vec!["/api".into()], ..Default::default() };
+    fixture.treat(2, Traffic::default(), vec![EdgeEntry::Access { app: super::support::app(), access }]);
+    for (path, status) in [("/api/a", 200), ("/metrics", 404), ("/api/../metrics", 404)] {
+        assert_eq!(asked(&fixture, "api.localhost", path).await.status(), status, "{path}");
+    }
 }

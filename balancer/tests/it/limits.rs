@@ -75,7 +75,7 @@ async fn the_other_name_redirects_and_a_password_is_required() {
     let (fixture, servo) = (Fixture::start().await, Servo::answering("fine").await);
     let routes = ["example.org", "www.example.org"].map(|host| route(host, &[servo.address]));
     fixture.route(1, routes.to_vec());
-    let login = Login { user: "team".into(), hash: pontoon_kit::password::hash("secret") };
+    let login = Login::new("team", pontoon_kit::password::hash("secret"));
     let access = Access { www: Some(Www::Remove), login: Some(login), ..Access::default() };
     fixture.treat(1, Traffic::default(), vec![EdgeEntry::Access { app: app(), access }]);
     let asked = |host: &str, line: &str| format!("GET /a?b HTTP/1.1\r\nHost: {host}\r\n{line}\r\n");

@@ -19,7 +19,11 @@ fn tell(fixture: &Fixture, version: u64, project: &str, ends: u64) {
         visitors: [("dev@example.org".parse().unwrap(), visitor)].into(),
     };
     let access = EdgeEntry::Access { app: app(), access: Access { members: true, ..Access::default() } };
-    let wildcard = EdgeEntry::Domain { domain: "*.example.org".parse().unwrap(), route: "a.example.org".into() };
+    let wildcard = EdgeEntry::Domain {
+        domain: "*.example.org".parse().unwrap(),
+        route: "a.example.org".into(),
+        strips_prefix: false,
+    };
     fixture.treat(
         version,
         Traffic::default(),

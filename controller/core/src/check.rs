@@ -150,7 +150,8 @@ fn builds(state: &State, found: &mut Vec<String>) {
 
 fn domains(state: &State, found: &mut Vec<String>) {
     for row in state.edge.domains() {
-        if let Some(other) = state.owner_of_default_host(row.domain.host()).filter(|other| *other != row.app) {
+        let owner = state.owner_of_default_host(row.domain.host());
+        if let Some(other) = owner.filter(|owner| state.intrudes_on(owner, &row.app, &row.domain)) {
             found.push(format!("{} belongs to {}, but is a default host name of {other}", row.domain, row.app));
         }
     }

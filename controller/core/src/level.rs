@@ -62,3 +62,5 @@ pub const SECOND_COPIES: u32 = 8;
 pub const ACTIONS: u32 = 8;
 /// From this level on all data has a copy that is at most an hour old, also without a backup target.
 pub(crate) const HOURLY_SNAPSHOTS: u32 = 8;
+/// From this level on a compose file sets passwords and further ports, and its project keeps the chosen addresses.
+pub const COMPOSE_ADDRESSES: u32 = 8;

@@ -48,7 +48,15 @@ fn the_planner_says_what_a_starting_servo_waits_for() {
         (None, ""),
     ] {
         let status = ServoStatus::Starting;
-        let reports = vec![ServoReport { servo, status, address: None, restarts: 0, limits_enforced: true, waits_for }];
+        let reports = vec![ServoReport {
+            servo,
+            status,
+            address: None,
+            restarts: 0,
+            limits_enforced: true,
+            waits_for,
+            other_ports: 0,
+        }];
         world.apply(ReportServos { host: host.name.clone(), incarnation: host.incarnation, reports }).unwrap();
         assert_eq!(world.plan().waiting.remove(&app).unwrap_or_default().join("; "), expected);
     }

@@ -52,7 +52,7 @@ fn domain() -> Domain {
 }
 
 fn access() -> Access {
-    let login = Login { user: "team".into(), hash: "00:11".into() };
+    let login = Login::new("team", "00:11");
     Access { www: Some(Www::Remove), login: Some(login), ..Access::default() }
 }
 
@@ -153,6 +153,7 @@ pub(crate) fn commands() -> Vec<Command> {
         restarts: 2,
         limits_enforced: true,
         waits_for: None,
+        other_ports: 0,
     };
     vec![
         CreateApp { name: app.clone() }.into(),
@@ -400,6 +401,7 @@ pub(crate) fn commands() -> Vec<Command> {
             revoke: ["db".into()].into(),
             copies: [].into(),
             lock: None,
+            addresses: Default::default(),
         }
         .into(),
         DestroyProject { project: name("shop"), volumes: true }.into(),
@@ -602,8 +604,17 @@ fn rows_with_ids(text: &mut Samples, deletion: Deletion) {
     row(text, "AddDomain.near", &AddDomain { near: [id].into(), ..AddDomain::new(name("web"), domain()) });
     let (project, (services, variables, local_variables, copies, template)) = (name("team"), Default::default());
     let near = [id].into();
-    let deploy =
-        DeployProject { project, is_group: true, services, variables, local_variables, copies, template, near };
+    let deploy = DeployProject {
+        project,
+        is_group: true,
+        services,
+        variables,
+        local_variables,
+        copies,
+        template,
+        near,
+        compose: Default::default(),
+    };
     row(text, "DeployProject.near", &deploy);
     let present =
         PresentVariables { urls: [("URL".into(), "a".into())].into(), shared: [("A".into(), "b".into())].into() };
@@ -698,8 +709,17 @@ fn rows_of_second_copies(text: &mut Samples) {
     row(text, "ReleaseSettings.declines_replica", &store);
     let (project, (services, variables, local_variables, template, near)) = (name("team"), Default::default());
     let copies = CopySettings { declines_replica: true, ..CopySettings::default() };
-    let deploy =
-        DeployProject { project, is_group: true, services, variables, local_variables, copies, template, near };
+    let deploy = DeployProject {
+        project,
+        is_group: true,
+        services,
+        variables,
+        local_variables,
+        copies,
+        template,
+        near,
+        compose: Default::default(),
+    };
     row(text, "CopySettings.declines_replica", &deploy);
 }
 
@@ -904,6 +924,31 @@ fn project() -> Project {
     }
 }
 
+fn rows_of_dialects(text: &mut Samples) {
+    use pontoon_model::{AddressChoices, Admission, ComposeSettings, ContainerSettings, Forwarding};
+    let addresses = AddressChoices { public: vec!["web:9001=a.org".parse().unwrap()], private: ["db".into()].into() };
+    let (folder, file) = (Some(Digest([1; 32])), Some("compose.yaml".into()));
+    let compose = ComposeSettings { folder, file, fills_variables: true, addresses: addresses.clone() };
+    row(text, "Project.compose", &Project { compose: compose.clone(), ..Project::new(name("team"), Timestamp(5)) });
+    row(text, "ChangeProject.addresses", &ChangeProject { addresses, ..ChangeProject::lock(name("team"), true) });
+    let forwarding = Forwarding { port: Some(9001), strips_prefix: true };
+    let forwarded = DomainRow { domain: domain(), app: name("web"), added_at: Timestamp(5), forwarding };
+    row(text, "DomainRow.forwarding", &forwarded);
+    let login = Some(Login { others: [("ann".into(), "$apr1$".into())].into(), ..Login::new("team", "00:11") });
+    let access = Access { login: login.clone(), paths: vec!["/api".into()], ..Access::default() };
+    row(text, "AccessRow.paths", &AccessRow { app: name("web"), access, version: 2 });
+    let admission = Admission { login, allow_from: vec!["10.0.0.0/8".parse().unwrap()], paths: vec!["/api".into()] };
+    let mut deploy = DeployProject { compose, ..deploy_project() };
+    deploy.services.retain(|_, plan| matches!(plan.action, ServiceAction::Deploy(_)));
+    for plan in deploy.services.values_mut() {
+        (plan.forwarding, plan.admission) = (vec![(domain(), forwarding)], admission.clone());
+        if let ServiceAction::Deploy(both) = &mut plan.action {
+            both.0.settings.container = ContainerSettings { other_ports: [9001].into(), ..Default::default() };
+        }
+    }
+    row(text, "DeployProject.compose", &deploy);
+}
+
 fn deploy_project_with_restarts() -> DeployProject {
     let mut deploy = deploy_project();
     deploy.services.retain(|_, plan| plan.action == ServiceAction::Keep);
@@ -932,6 +977,8 @@ fn deploy_project() -> DeployProject {
         domains: vec![domain()],
         action,
         restarts_with: [].into(),
+        admission: Default::default(),
+        forwarding: Default::default(),
     });
     let Project { name, variables, template, .. } = project();
     let services = ('a'..).map(String::from).zip(plans).collect();
@@ -944,6 +991,7 @@ fn deploy_project() -> DeployProject {
         local_variables: ["B".into()].into(),
         copies: CopySettings::default(),
         template,
+        compose: Default::default(),
     }
 }
 
@@ -1399,6 +1447,7 @@ fn commands_with_later_fields() -> Vec<Command> {
         restarts: 0,
         limits_enforced: true,
         waits_for: Some(WaitsFor::Bundle),
+        other_ports: 0,
     };
     vec![
         RegisterController { id: ControllerId(6), name: name("c"), site: name("east"), grpc, rest: grpc, dns_name }
@@ -1611,9 +1660,11 @@ fn golden_bytes_of_every_row() {
         limits_enforced: false,
         waits_for: None,
         author: None,
+        other_ports: 0,
     };
     row(&mut text, "Servo", &servo);
     row(&mut text, "Servo.author", &Servo { author: Some(user().email.into()), ..servo.clone() });
+    row(&mut text, "Servo.other_ports", &Servo { other_ports: 1, ..servo.clone() });
     row(&mut text, "Servo.waits_for", &Servo { waits_for: Some(WaitsFor::BaseImage), ..servo.clone() });
     row(&mut text, "Servo", &Servo { status: ServoStatus::Unhealthy { http_status: Some(500) }, ..servo });
     let capacity = Capacity { memory: MemoryBytes::mib(1), cpu: CpuMillis(2000) };
@@ -1759,7 +1810,11 @@ fn golden_bytes_of_every_row() {
     };
     row(&mut text, "ApiToken", &token);
     row(&mut text, "ChosenTiming", &ChosenTiming { heartbeat_ms: 250 });
-    row(&mut text, "DomainRow", &DomainRow { domain: domain(), app: app.clone(), added_at: at });
+    row(
+        &mut text,
+        "DomainRow",
+        &DomainRow { domain: domain(), app: app.clone(), added_at: at, forwarding: Default::default() },
+    );
     row(&mut text, "TrafficRow", &TrafficRow { app: app.clone(), traffic: traffic(), version: 2 });
     row(&mut text, "AccessRow", &AccessRow { app: app.clone(), access: access(), version: 2 });
     row(&mut text, "Certificate", &certificate());
@@ -2006,6 +2061,7 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "Operation", &operation());
     rows_of_second_copies(&mut text);
     rows_of_streams(&mut text);
+    rows_of_dialects(&mut text);
     expect_file!["golden/rows.txt"].assert_eq(&text.lowest);
     expect_file!["golden/rows-json.txt"].assert_eq(&text.json);
     revisions(&State::default()).iter().for_each(|one| writeln!(text.revisions, "no rows: {one}").unwrap());

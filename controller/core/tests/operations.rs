@@ -152,6 +152,8 @@ fn compose_with_database() -> Vec<StepCommand> {
                 domains: Vec::new(),
                 action,
                 restarts_with: [].into(),
+                admission: Default::default(),
+                forwarding: Default::default(),
             },
         )
     };
@@ -165,6 +167,7 @@ fn compose_with_database() -> Vec<StepCommand> {
         local_variables: Default::default(),
         copies: Default::default(),
         template: None,
+        compose: Default::default(),
     };
     vec![CreateApp { name: db.clone() }.into(), service_source(&db), deploy.into()]
 }

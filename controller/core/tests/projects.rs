@@ -66,7 +66,15 @@ impl Service {
             },
         };
         let action = ServiceAction::Deploy(Box::new((source, change)));
-        ServicePlan { app, aliases: [self.name.into()].into(), domains: Vec::new(), action, restarts_with: [].into() }
+        ServicePlan {
+            app,
+            aliases: [self.name.into()].into(),
+            domains: Vec::new(),
+            action,
+            restarts_with: [].into(),
+            admission: Default::default(),
+            forwarding: Default::default(),
+        }
     }
 }
 
@@ -100,6 +108,7 @@ fn deploy_plans(world: &mut World, services: BTreeMap<String, ServicePlan>, is_g
         local_variables,
         copies,
         template,
+        compose: Default::default(),
     })
 }
 
@@ -151,6 +160,7 @@ fn grant(world: &mut World, service: &str, host: &str) -> Outcome {
         revoke: [].into(),
         copies: [].into(),
         lock: None,
+        addresses: Default::default(),
     })
 }
 
@@ -333,7 +343,15 @@ fn passwords_outlive_the_volumes_that_were_set_aside_until_the_project_is_destro
     let mut world = world();
     let (variables, grant, revoke) = ([("KEY".into(), Some("1".into()))].into(), [].into(), [].into());
     world
-        .apply(ChangeProject { project: name("shop"), variables, grant, revoke, copies: [].into(), lock: None })
+        .apply(ChangeProject {
+            project: name("shop"),
+            variables,
+            grant,
+            revoke,
+            copies: [].into(),
+            lock: None,
+            addresses: Default::default(),
+        })
         .unwrap();
     deploy(&mut world, &[service("a").with_volume()], "1");
     world.apply(DestroyProject { project: name("shop"), volumes: true }).unwrap();
@@ -376,6 +394,7 @@ fn a_grant_is_for_one_service_on_one_host_until_it_is_revoked() {
             revoke: ["a".into()].into(),
             copies: [].into(),
             lock: None,
+            addresses: Default::default(),
         })
         .unwrap();
     world.converge();

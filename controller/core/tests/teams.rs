@@ -69,6 +69,7 @@ fn apps_follow_a_shared_variable_until_they_set_their_own() {
                 revoke: [].into(),
                 copies,
                 lock: None,
+                addresses: Default::default(),
             })
             .unwrap();
         world.converge();

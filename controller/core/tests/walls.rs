@@ -194,6 +194,7 @@ fn a_move_takes_the_variables_and_links_of_a_project_along_only_when_told_to() {
             revoke: [].into(),
             copies,
             lock: None,
+            addresses: Default::default(),
         })
         .unwrap();
     world.converge();

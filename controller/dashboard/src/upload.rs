@@ -139,7 +139,39 @@ pub(crate) async fn project(form: &mut Submitted, request: Request) -> Answer<Op
     receive(request, pack::pack_uploaded_project, |name: &str, value: &str| form.add(name, value)).await
 }
 
+/// Like [`source`], and for a folder with a compose file also like [`project`].
+pub(crate) async fn source_and_project(
+    form: &mut Submitted,
+    request: Request,
+) -> Answer<Option<(Answer<Archive>, Option<Archive>)>> {
+    let folder = match receive_files(request, |name: &str, value: &str| form.add(name, value)).await? {
+        None => return Ok(None),
+        Some(Received::Archive(archive)) => return Ok(Some((Ok(archive), None))),
+        Some(Received::Folder(folder)) => folder,
+    };
+    let both = move || {
+        let whole = folder.has_compose_file().then(|| folder.pack(pack::pack_uploaded_project)).transpose()?;
+        Ok(Some((folder.pack(pack::pack_uploaded), whole)))
+    };
+    pontoon_kit::spawn_blocking(both).await.map_err(Failure::internal)?
+}
+
+enum Received {
+    Archive(Archive),
+    Folder(Folder),
+}
+
 async fn receive(request: Request, pack: Packer, add: impl FnMut(&str, &str) -> Answer<()>) -> Answer<Option<Archive>> {
+    Ok(match receive_files(request, add).await? {
+        None => None,
+        Some(Received::Archive(archive)) => Some(archive),
+        Some(Received::Folder(folder)) => {
+            Some(pontoon_kit::spawn_blocking(move || folder.pack(pack)).await.map_err(Failure::internal)??)
+        }
+    })
+}
+
+async fn receive_files(request: Request, add: impl FnMut(&str, &str) -> Answer<()>) -> Answer<Option<Received>> {
     let limits = SizeLimit::new().whole_stream(MAX_FOLDER).for_field("archive", MAX_PACKED.0);
     let mut parts = Parts::of(request, limits, add)?;
     let (mut folder, mut archive) = (Folder::new()?, None);
@@ -156,11 +188,7 @@ async fn receive(request: Request, pack: Packer, add: impl FnMut(&str, &str) -> 
         append(&mut field, &mut file).await?;
         archive = Some(Archive::File(file.into_std().await));
     }
-    if folder.is_empty() {
-        return Ok(archive);
-    }
-    let packed = pontoon_kit::spawn_blocking(move || folder.pack(pack)).await.map_err(Failure::internal)??;
-    Ok(Some(Archive::Folder(Box::new(packed))))
+    Ok(if folder.is_empty() { archive.map(Received::Archive) } else { Some(Received::Folder(folder)) })
 }
 
 /// Returns the length of the field.

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::accounts::{Email, Role};
 use pontoon_model::{
-    AppName, BuildId, DeploymentId, Destination, Digest, Grant, HostName, ProjectName, Quota, ReleaseNumber,
-    TemplateOrigin,
+    AddressChoices, AppName, BuildId, ComposeSettings, DeploymentId, Destination, Digest, Grant, HostName, ProjectName,
+    Quota, ReleaseNumber, TemplateOrigin,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::states::{ProjectDeployState, StepState};
+use crate::states::{ProjectDeployState, StepState, ValueSource};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Project {
@@ -38,6 +38,8 @@ pub struct Project {
     /// Whether it, its apps and their data cannot be deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub locked: bool,
+    #[serde(default)]
+    pub compose: ComposeSettings,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -99,6 +101,84 @@ pub struct ProjectPlan {
     /// The operation that it has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<pontoon_model::OperationId>,
+    /// The compose file; none for a template.
+    #[serde(default)]
+    pub file: Option<String>,
+    /// The other compose files beside it, if the request has named none.
+    #[serde(default)]
+    pub other_files: Vec<String>,
+    /// One of those suits as well. Only a dry run succeeds without naming one.
+    #[serde(default)]
+    pub is_ambiguous: bool,
+    /// The variables that had no value. Only a dry run succeeds if one is `missing` or `required`.
+    #[serde(default)]
+    pub values: Vec<PlannedValue>,
+    /// What the project keeps of the chosen and proposed addresses.
+    #[serde(default)]
+    pub addresses: AddressChoices,
+}
+
+impl ProjectPlan {
+    /// For people: a label and a text for each address, volume and kind of value. It has no secret.
+    pub fn outline(&self) -> Vec<(&'static str, String)> {
+        let mut rows = Vec::new();
+        for PlannedService { name, url, other_urls, access, .. } in &self.services {
+            let urls = Vec::from_iter(url.iter().chain(other_urls).cloned());
+            let access = access.as_ref().map(|access| format!(" ({access})")).unwrap_or_default();
+            rows.extend(url.is_some().then(|| ("public", format!("{name} at {}{access}", urls.join(", ")))));
+        }
+        for PlannedService { name, volumes, .. } in self.services.iter().filter(|one| !one.volumes.is_empty()) {
+            rows.push(("volumes", format!("{name}: {}", volumes.join(", "))));
+        }
+        rows.extend(self.value_rows());
+        rows
+    }
+
+    /// That part of [`Self::outline`].
+    pub fn value_rows(&self) -> Vec<(&'static str, String)> {
+        let of = |source: ValueSource| self.values.iter().filter(move |value| value.source == source);
+        let names = |source| Some(Vec::from_iter(of(source).map(|value| &*value.name)).join(", "));
+        let listed = |source| names(source).filter(|names| !names.is_empty());
+        let example = of(ValueSource::Example).next().map_or("", |value| &value.detail);
+        let mut rows = Vec::from_iter(listed(ValueSource::Generated).map(|names| ("generated", names)));
+        rows.extend(of(ValueSource::Address).map(|value| ("variable", format!("{}={}", value.name, value.detail))));
+        rows.extend(
+            of(ValueSource::Connection).map(|one| ("variable", format!("{} leads to {}", one.name, one.detail))),
+        );
+        rows.extend(listed(ValueSource::Example).map(|names| ("variables", format!("as in {example}: {names}"))));
+        rows.extend(listed(ValueSource::Empty).map(|names| ("optional", format!("left without a value: {names}"))));
+        let missing = self.values.iter().filter(|value| value.is_missing());
+        rows.extend(missing.map(|value| ("missing", format!("{}: {}", value.name, value.detail))));
+        rows
+    }
+
+    /// `None` if no value is missing.
+    pub fn how_to_store(project: &ProjectName, values: &[PlannedValue]) -> Option<String> {
+        let missing = Vec::from_iter(values.iter().filter(|value| value.is_missing()));
+        let pairs = String::from_iter(missing.iter().map(|value| format!(" {}=VALUE", value.name)));
+        let has_optional = missing.iter().any(|value| value.may_be_empty());
+        let rest = if has_optional { "; leave out the VALUE of one that the app can do without" } else { "" };
+        (!missing.is_empty()).then(|| format!("Store them with `pontoon project env set {project}{pairs}`{rest}"))
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlannedValue {
+    pub name: String,
+    pub source: ValueSource,
+    /// The address, the database's service, the name of the example, or why it is needed. Never a secret.
+    pub detail: String,
+}
+
+impl PlannedValue {
+    pub fn is_missing(&self) -> bool {
+        self.source == ValueSource::Required || self.may_be_empty()
+    }
+
+    /// Of a missing one.
+    pub fn may_be_empty(&self) -> bool {
+        self.source == ValueSource::Missing
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -108,6 +188,39 @@ pub struct PlannedService {
     /// For people; empty if it stays as it is. It never has the value of a variable.
     pub changes: Vec<String>,
     pub url: Option<String>,
+    /// Of its other host names, paths and ports.
+    #[serde(default)]
+    pub other_urls: Vec<String>,
+    /// For people: whom its labels let in; none if they let in all.
+    #[serde(default)]
+    pub access: Option<String>,
+    /// It gets no address, but seems to serve HTTP.
+    #[serde(default)]
+    pub may_be_public: bool,
+    /// For people: each name with its path.
+    #[serde(default)]
+    pub volumes: Vec<String>,
+}
+
+impl PlannedService {
+    pub fn unchanged(name: &str, app: &AppName) -> Self {
+        let (changes, url, other_urls, access, may_be_public, volumes) = Default::default();
+        Self { name: name.to_owned(), app: app.clone(), changes, url, other_urls, access, may_be_public, volumes }
+    }
+}
+
+/// Asks for the plan of a compose file in a repository.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct InspectGitProject {
+    /// Its `manifest` names the compose file. Without that, the answer is 404 unless the repository is meant to be
+    /// deployed with one.
+    pub repository: crate::git_sync::ConnectGit,
+    /// Values that the project is going to get.
+    #[serde(default)]
+    pub set: BTreeMap<String, String>,
+    #[serde(default)]
+    pub addresses: AddressChoices,
 }
 
 /// Creates the project if it does not exist, which needs `admin`, as do grants.
@@ -121,6 +234,9 @@ pub struct ChangeProject {
     pub grant: BTreeMap<String, Grant>,
     /// The services that lose their grants, and stop if they use them.
     pub revoke: BTreeSet<String>,
+    /// For the next deploy: added to those that the project keeps.
+    #[serde(skip_serializing_if = "AddressChoices::is_empty")]
+    pub addresses: AddressChoices,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,5 +1,6 @@
 //! The parameters that endpoints take in the URL.
 
+use pontoon_model::AddressChoices;
 use pontoon_model::AppName;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -228,16 +229,46 @@ pub struct EventQuery {
     pub from: Option<u64>,
 }
 
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct DeployProjectQuery {
-    /// The compose file in the archive; by default one that `docker compose` would find.
+    /// The compose file in the archive; by default that of the last deploy, or one that `docker compose` would find.
     pub file: Option<String>,
+    /// For a first deploy whose plan somebody reads: prefers a file for Coolify, Dokploy or production, and gives the
+    /// service that visitors seem to come to an address if the file gives none.
+    #[serde(default)]
+    pub propose: bool,
+    /// Answers 404 if the archive is meant to be deployed as one app.
+    #[serde(default)]
+    pub if_preferred: bool,
+    /// Services that get an address from now on, with commas between: each `SERVICE[:PORT][=HOST]`.
+    pub public: Option<String>,
+    /// Services that get none from now on, with commas between.
+    pub private: Option<String>,
+    /// Identifies the folder of the compose file. The project keeps it.
+    pub folder: Option<pontoon_model::Digest>,
+    /// Nobody has chosen the project's name, so the deploy is refused if the project has come from another folder.
+    #[serde(default)]
+    pub named_after_folder: bool,
     /// Only says what would change.
     #[serde(default)]
     pub dry_run: bool,
     /// Deploys all services, with the newest images that their tags name.
     #[serde(default)]
     pub pull: bool,
+}
+
+impl DeployProjectQuery {
+    pub fn with_choices(self, AddressChoices { public, private }: &AddressChoices) -> Self {
+        let joined = |items: Vec<String>| Some(items.join(",")).filter(|text| !text.is_empty());
+        let public = joined(public.iter().map(ToString::to_string).collect());
+        Self { public, private: joined(private.iter().cloned().collect()), ..self }
+    }
+
+    pub fn choices(&self) -> Result<AddressChoices, String> {
+        let public = self.public.iter().flat_map(|all| all.split(',')).map(str::parse).collect::<Result<_, _>>()?;
+        let private = self.private.iter().flat_map(|all| all.split(',')).map(str::to_owned).collect();
+        Ok(AddressChoices { public, private })
+    }
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

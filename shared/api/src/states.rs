@@ -56,6 +56,23 @@ macro_rules! open_enums {
 }
 
 open_enums! {
+    /// Where a variable of a compose file that has no value gets one from.
+    ValueSource {
+        /// It is random, and is stored with the project.
+        Generated = "generated",
+        /// An address of the project.
+        Address = "address",
+        /// The URL of one of its databases.
+        Connection = "connection",
+        /// The example of its env file.
+        Example = "example",
+        /// Nowhere: it is a secret from elsewhere that the file can do without.
+        Empty = "empty",
+        /// Somebody must give it, or say that it is empty.
+        Missing = "missing",
+        /// Somebody must give it.
+        Required = "required",
+    }
     /// What was observed of an app.
     FindingCode {
         WrongAddress = "wrong_address",

@@ -23,6 +23,31 @@ pub fn verify(password: &[u8], hash: &str) -> bool {
     pbkdf2::verify(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, &salt, password, &hash).is_ok()
 }
 
+/// The hashes of `htpasswd` and `caddy hash-password`, which compose files have in their labels.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Htpasswd {
+    Bcrypt,
+    Apr1,
+    Sha1,
+}
+
+impl Htpasswd {
+    /// Caddy's default, at which one check takes a second.
+    const HIGHEST_COST: u32 = 14;
+
+    /// `None` for another format, and for a hash that has lost a part, as to a `$` that was taken for a variable.
+    pub fn of(hash: &str) -> Option<Self> {
+        match Vec::from_iter(hash.split('$'))[..] {
+            ["", "2a" | "2b" | "2y", cost, rest] if rest.len() == 53 => {
+                cost.parse().is_ok_and(|cost| (4..=Self::HIGHEST_COST).contains(&cost)).then_some(Self::Bcrypt)
+            }
+            ["", "apr1", salt, rest] if salt.len() <= 8 && rest.len() == 22 => Some(Self::Apr1),
+            [whole] if whole.starts_with("{SHA}") && whole.len() == 33 => Some(Self::Sha1),
+            _ => None,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -98,6 +98,7 @@ pub use machines::upgrade::{InstallKind, Installation, UpgradeState, UpgradeStep
 pub use observability::log_drain::{LogDrain, LogDrainsRow};
 pub use observability::webhook::{Notice, Webhook, WebhooksRow};
 pub use pontoon_macros::wire;
+pub use projects::addresses::{AddressChoices, ComposeSettings, PublicService};
 pub use projects::deploy::{Condition, CopySettings, ProjectDeploy, ServiceChange, Step, StepState};
 pub use projects::grant::{Confinement, Grant, HostAccess, HostMount, Privilege, UdpPorts};
 pub use projects::overrides::Overrides;
@@ -109,14 +110,14 @@ pub use scaling::autoscale::{AutoscaleRow, AutoscaleRules, ForecastMode, Reporte
 pub use scaling::pool::{
     MachineStage, MachineTemplate, PoolChange, PoolEvent, PoolMachine, PoolRow, PoolSettings, Provider,
 };
-pub use traffic::access::{Access, AccessRow, AppLimits, Login, Www};
+pub use traffic::access::{Access, AccessRow, Admission, AppLimits, Login, Www};
 pub use traffic::acme::{
     AcmeAccount, AcmeRow, AcmeSettings, Challenge, ChallengeKind, ExternalAccount, OrderRow, Trouble,
 };
 pub use traffic::address_range::{AddressRange, InvalidAddressRange};
 pub use traffic::certificate::{Certificate, CertificateOrigin};
 pub use traffic::dns_failover::{CloudflareRow, DnsFailoverRow, DnsTrouble};
-pub use traffic::domain::{Domain, DomainRow, InvalidDomain, WILDCARD_DNS, is_below_localhost};
+pub use traffic::domain::{Domain, DomainRow, Forwarding, InvalidDomain, WILDCARD_DNS, is_below_localhost};
 pub use traffic::edge::{EdgeEntry, EdgeKey, EdgeKeys, EdgeStamp, EdgeTable};
 pub use traffic::link::{InternalRoutes, InternalTable, InternalTarget, Link, LinksRow, MemberUse};
 pub use traffic::peer::{PeerRow, Reach};

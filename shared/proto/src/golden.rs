@@ -71,6 +71,7 @@ fn agents(text: &mut String) {
         restarts: 0,
         limits_enforced: true,
         waits_for: None,
+        other_ports: 0,
     };
     message(text, "AgentMessage::Servos", &AgentMessage::Servos(vec![report]));
     let build = BuildReport { build: BuildId(5), outcome: BuildOutcome::Succeeded { bundle: blob() } };
@@ -248,6 +249,7 @@ fn container() -> ContainerSettings {
             unconfined: [Confinement::Seccomp].into(),
             privileged: true,
         },
+        other_ports: Default::default(),
     }
 }
 
@@ -487,6 +489,10 @@ fn balancers(text: &mut String) {
     let https = EdgeEntry::Https { main_hosts: [("web.localhost".into(), "a.example".into())].into() };
     let table = EdgeTable { version: RouteVersion(4), entries: vec![https.into()] };
     message(text, "BalancerDirective::Edge with redirects", &BalancerDirective::Edge(table));
+    let domain = "a.example/v1".parse().unwrap();
+    let stripped = EdgeEntry::Domain { domain, route: "web:9001:web".into(), strips_prefix: true };
+    let table = EdgeTable { version: RouteVersion(4), entries: vec![stripped.into()] };
+    message(text, "BalancerDirective::Edge with a prefix", &BalancerDirective::Edge(table));
     let hello = BalancerHello { https_port: Some(443), ..balancer_hello() };
     message(text, "BalancerMessage::Hello with HTTPS", &BalancerMessage::Hello(hello));
     let (changed, removed) = (entries, vec![EdgeKey::Port(5432), EdgeKey::Split(name("web"))]);

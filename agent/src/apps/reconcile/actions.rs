@@ -155,7 +155,8 @@ impl Reconciler {
                     // Another error, such as a wrong `listen_ip`, is reported by the start itself.
                     let is_taken = |error: io::Error| error.kind() == io::ErrorKind::AddrInUse;
                     let free = |port| !TcpListener::bind((listen.listen_ip, port)).is_err_and(is_taken);
-                    if let Err(error) = memory.ports.lease(spec.id, &listen.ports.0, now(), pick, free) {
+                    let wanted = (spec.id, spec.container.other_port_count());
+                    if let Err(error) = memory.ports.lease(wanted, &listen.ports.0, now(), pick, free) {
                         failures.push((spec.id, error.to_string()));
                     }
                 }

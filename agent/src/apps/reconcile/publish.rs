@@ -68,6 +68,7 @@ fn refuse(assignment: &Assignment, why: &str, board: &mut Board) {
             restarts: 0,
             limits_enforced: true,
             waits_for: None,
+            other_ports: 0,
         };
         board.servos.entry(spec.id).or_insert_with(|| Arc::new(report()));
     }

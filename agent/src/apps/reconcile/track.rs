@@ -61,6 +61,7 @@ impl Track {
             restarts: 0,
             limits_enforced: true,
             waits_for: None,
+            other_ports: 0,
         };
         Self {
             servo,

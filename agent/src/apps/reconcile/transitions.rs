@@ -50,7 +50,7 @@ impl Reconciler {
         if let Some(port) =
             found.published.map(|address| address.port()).filter(|_| self.journal.memory().ports.of(servo).is_none())
         {
-            self.journal(|memory| memory.ports.adopt(servo, port));
+            self.journal(|memory| memory.ports.adopt((servo, found.other_ports), port));
         }
         // Docker reports ::ffff:10.0.0.5 as 10.0.0.5.
         let listen_ip = self.listen.listen_ip.to_canonical();
@@ -191,6 +191,7 @@ impl Reconciler {
 
     pub(super) fn probed(&mut self, servo: ServoId, attempt: u64, check: Check, result: Result<ServoStatus, Exit>) {
         let address = self.journal.memory().ports.of(servo).map(|port| SocketAddr::new(self.listen.listen_ip, port));
+        let other_ports = self.journal.memory().ports.others_of(servo);
         let Some(track) = self.tracks.get_mut(&servo) else { return };
         if track.attempt != attempt || track.phase != Phase::Running {
             return;
@@ -200,7 +201,7 @@ impl Reconciler {
             Ok(status) => {
                 let healthy = status == ServoStatus::Ready;
                 track.report.status = status;
-                track.report.address = address;
+                (track.report.address, track.report.other_ports) = (address, other_ports);
                 if check.host.is_some() || check.command.is_some() {
                     let token = track.begin_probe();
                     self.tasks.keep_checking(servo, attempt, check, healthy, token);

@@ -122,6 +122,7 @@ impl ProcessRuntime {
             published: record.port.map(|port| SocketAddr::new(self.listen_ip, port)),
             probe: record.port.map(|port| SocketAddr::new(self.listen_ip, port)),
             limits_enforced: false,
+            other_ports: 0,
         }
     }
 

@@ -292,8 +292,9 @@ impl<S: Stream> Connection<'_, S> {
         if worker.table.secrets().challenges().file(&host, &target[..head.path_len]).is_some() {
             return Flow::HandOver;
         }
-        // The hyper path also answers requests for unknown hosts.
-        let Some(mut route) = worker.table.find(&host, &target[..head.path_len]) else { return Flow::HandOver };
+        // The hyper path also answers requests for unknown hosts, and removes prefixes.
+        let path = &target[..head.path_len];
+        let Some((mut route, 0)) = worker.table.find_with_prefix(&host, path) else { return Flow::HandOver };
         let settings = route.app.settings().clone();
         let traffic = &settings.traffic;
         let retries = traffic.retry_unsafe || !traffic.retry_statuses.is_empty();
@@ -305,6 +306,7 @@ impl<S: Stream> Connection<'_, S> {
             if access.www.is_some()
                 || !pontoon_model::AddressRange::admit(&access.allow_from, client.address)
                 || access.login.is_some()
+                || !crate::proxy::request::paths::is_served(&access.paths, path)
                 || (access.members && gate.rewrite(request, &route.app.name).is_none())
             {
                 return Flow::HandOver;

@@ -14,19 +14,21 @@ use crate::table::Route;
 
 /// Redirects to the app's other name, or asks for its password. Credentials that are valid are not passed on to the
 /// app.
-pub(crate) fn check(
+pub(crate) async fn check(
     worker: &Worker,
     parts: &mut Parts,
     route: &Route,
     client: &Client,
     host: &str,
 ) -> Result<(), Page> {
-    let guard = route.app.guard();
-    let Some(guard) = &*guard else { return Ok(()) };
+    let Some(guard) = Option::clone(&route.app.guard()) else { return Ok(()) };
     if !AddressRange::admit(&guard.access.allow_from, client.address) {
         return Err(Page::NotAllowed { address: client.address });
     }
     let path = parts.uri.path();
+    if !super::paths::is_served(&guard.access.paths, path) {
+        return Err(Page::UnservedPath);
+    }
     let is_own = |name: &str| worker.table.find(name, path).is_some_and(|other| other.app.name == route.app.name);
     let other = match guard.access.www {
         Some(Www::Remove) => host.strip_prefix("www.").map(str::to_owned),
@@ -43,7 +45,7 @@ pub(crate) fn check(
     }
     if guard.access.login.is_some() {
         let given = parts.headers.get(AUTHORIZATION).map(|value| value.as_bytes());
-        guard.admit(given, client.address).map_err(|refused| match refused {
+        Box::pin(guard.admit(given, client.address)).await.map_err(|refused| match refused {
             Some(wait) => Page::TooMany { wait },
             None => Page::Login { host: host.to_owned() },
         })?;

@@ -137,6 +137,9 @@ impl Exchange {
         if of_user {
             headers::describe_client(&mut parts.headers, context.client);
         }
+        if let Some(prefix) = parts.extensions.get::<super::paths::Prefix>() {
+            prefix.describe(&mut parts.headers);
+        }
         if let Some(member) = parts.extensions.get() {
             crate::proxy::request::members::describe(&mut parts.headers, member);
         }

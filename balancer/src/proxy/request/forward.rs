@@ -68,7 +68,8 @@ pub(crate) async fn answer(
         }
         return file.map(|text| ResponseBody::page(text, Completion { counted: None, log, serving }));
     }
-    let Some(mut route) = worker.table.find(&host, parts.uri.path()).filter(|_| !is_ticket) else {
+    let Some((mut route, prefix)) = worker.table.find_with_prefix(&host, parts.uri.path()).filter(|_| !is_ticket)
+    else {
         if let Some(log) = &mut log {
             log.routed(&host, None);
         }
@@ -91,8 +92,12 @@ pub(crate) async fn answer(
     completion.serving.activity().set_write_timeout(settings.idle());
     let context = RequestContext { worker, client, settings: &settings, host: &host };
     let admitted = super::https::check(worker, &settings.traffic, client, &host, &parts)
-        .and_then(|()| rules::check(&RequestMeta::of(&parts, &body), &settings, client, &host))
-        .and_then(|()| access::check(worker, &mut parts, &route, client, &host));
+        .and_then(|()| rules::check(&RequestMeta::of(&parts, &body), &settings, client, &host));
+    let admitted = match admitted {
+        Ok(()) => access::check(worker, &mut parts, &route, client, &host).await,
+        refused => refused,
+    };
+    super::paths::strip_prefix(&mut parts, prefix);
     let member = parts.extensions.get().map(|member: &Member| (member.session, route.app.name.clone()));
     let accepted = settings.traffic.compress.then(|| Coding::accepted_by(&parts));
     let answered = match admitted {

@@ -14,6 +14,7 @@ pub(crate) mod health;
 pub(crate) mod https;
 pub(crate) mod members;
 pub(crate) mod pages;
+pub(crate) mod paths;
 pub(crate) mod pipeline;
 pub(crate) mod response_body;
 pub(crate) mod rules;

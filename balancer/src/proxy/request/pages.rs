@@ -22,6 +22,8 @@ pub(crate) enum Page {
     /// The client stopped sending its body.
     BodyStalled,
     UnknownHost(String),
+    /// The app serves only other paths.
+    UnservedPath,
     NoServo {
         host: String,
         reason: String,
@@ -106,7 +108,7 @@ impl Page {
         match self {
             Self::BadTarget(_) | Self::BodyCut => StatusCode::BAD_REQUEST,
             Self::BodyStalled => StatusCode::REQUEST_TIMEOUT,
-            Self::UnknownHost(_) => StatusCode::NOT_FOUND,
+            Self::UnknownHost(_) | Self::UnservedPath => StatusCode::NOT_FOUND,
             Self::NoServo { .. }
             | Self::Unreachable { .. }
             | Self::Crowded { .. }
@@ -133,6 +135,7 @@ impl Page {
             Self::BadTarget(_) | Self::BodyCut => "bad-request",
             Self::BodyStalled => "body-stalled",
             Self::UnknownHost(_) => "unknown-host",
+            Self::UnservedPath => "unserved-path",
             Self::NoServo { .. } => "no-servo",
             Self::Unreachable { .. } => "unreachable",
             Self::Broken { .. } => "broken",
@@ -177,6 +180,7 @@ impl Page {
             }
             Self::BodyCut => "The request's body ended before it was complete.\n".into(),
             Self::BodyStalled => "The rest of the request's body did not arrive in time.\n".into(),
+            Self::UnservedPath => "The compose file of this app routes only other paths to it.\n".into(),
             Self::UnknownHost(host) => format!(
                 "No app is configured for {host}.\n\nIf it is yours: `pontoon http routes` lists the host names that have \
                  an app, `pontoon app list` the apps.\n"

@@ -1,21 +1,26 @@
 //! `pontoon deploy compose.yaml`
 
+pub(crate) mod addresses;
 pub(crate) mod follow;
+pub(super) mod plan;
+pub(super) mod which_file;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
-use pontoon_api::call;
+use pontoon_api::projects::{ChangeProject, PlannedService, ProjectPlan};
 use pontoon_api::query::DeployProjectQuery;
-use pontoon_model::{Grant, ProjectName};
+use pontoon_api::{ErrorCode, call};
+use pontoon_model::{AddressChoices, Grant, ProjectName};
 use pontoon_source::compose::{self, Options, Service, Values};
 use pontoon_source::secrets::secret_warning;
 use serde_json::json;
 
 use super::deploy_args::DeployArgs;
 use crate::args::Format;
-use crate::compose::Disk;
+use crate::client::{Client, ClientError};
+use crate::compose::{Archive, Disk, identity_of};
 use crate::error::Usage;
 use crate::output::{self, table};
 use crate::progress::Progress;
@@ -26,28 +31,34 @@ struct Local {
     disk: Disk,
     path: PathBuf,
     name: ProjectName,
+    is_named_after_folder: bool,
     shell: Values,
+    choices: AddressChoices,
+}
+
+/// Stands for the cluster's, which a dry run does not know.
+const BASE_DOMAIN: &str = "base-domain";
+
+fn shell_variables() -> Values {
+    std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())).collect()
+}
+
+/// `None` if it does not exist, or the caller may not read it.
+fn visible<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match answer {
+        Err(error) if error.is_not_found() || error.code() == Some(ErrorCode::Forbidden) => Ok(None),
+        answer => answer.map(Some),
+    }
 }
 
 impl Local {
     fn open(args: &DeployArgs) -> anyhow::Result<Self> {
-        if args.image.is_some()
-            || args.preview
-            || args.canary.is_some()
-            || args.version.is_some()
-            || args.watch
-            || args.force
-            || !args.set.is_empty()
-            || args.manifest.is_some()
-        {
-            return Err(Usage(
-                "a compose file supports only --app (the project name), --file, --pull and --dry-run".into(),
-            )
-            .into());
+        if args.is_for_one_app() || args.no_compose {
+            let supported =
+                "--app (the project name), --file, --domain, --public, --private, --pull, --yes and --dry-run";
+            return Err(Usage(format!("a compose file supports only {supported}")).into());
         }
-        let mut shell: Values = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
-            .collect();
+        let mut shell = shell_variables();
         let (disk, path) = (Disk::default(), std::path::absolute(&args.path)?);
         if !args.file.is_empty() {
             let relative = |file: &PathBuf| {
@@ -65,15 +76,26 @@ impl Local {
             shell.insert(compose::FILE_LIST.into(), files.join("\n"));
             shell.insert(compose::FILE_SEPARATOR.into(), "\n".into());
         }
-        let name =
-            args.app.app.as_ref().map_or_else(|| compose::name_of(&disk, &path, shell.clone()), |app| Ok(app.into()));
-        Ok(Self { name: name.with_context(|| refused(&args.path))?, disk, path, shell })
+        let given = args.app.app.as_ref().map(|app| Ok((app.into(), false)));
+        let name = given.unwrap_or_else(|| compose::name_of(&disk, &path, shell.clone()));
+        let (name, is_named_after_folder) = name.with_context(|| refused(&args.path))?;
+        Ok(Self { name, is_named_after_folder, disk, path, shell, choices: args.addresses.choices()? })
     }
 
-    /// `stored` has the variables of the project.
+    /// As for a new project, since that needs the most files. `stored` has the variables of the project.
     fn load(&self, stored: Values, is_group: bool) -> anyhow::Result<compose::Project> {
-        let variables = stored.into_iter().chain(self.shell.clone()).collect();
-        compose::load(&self.disk, &self.path, &Options { is_group, ..Options::new(self.name.clone(), variables) })
+        let mut options = Options::of_new_project(self.name.clone(), self.shell.clone());
+        (options.stored, options.is_group, options.choices) = (stored, is_group, self.choices.clone());
+        options.hosts = Arc::new(BASE_DOMAIN.to_owned());
+        compose::load(&self.disk, &self.path, &options)
+    }
+
+    fn pack(&self, stored: &Values) -> anyhow::Result<(compose::Project, Archive)> {
+        // Only the controller knows whether it is a group, and it refuses what a group cannot have.
+        let project = self.load(stored.clone(), true);
+        let project = project.or_else(|error| self.load(stored.clone(), false).map_err(|_| error))?;
+        let archive = self.disk.pack(&self.path, &project, self.shell.clone())?;
+        Ok((project, archive))
     }
 }
 
@@ -83,48 +105,70 @@ fn refused(path: &Path) -> String {
 
 pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
     let local = Local::open(&args)?;
-    let stored = session.client.send(call::show_project_env(&local.name)).await;
-    let is_new = stored.as_ref().is_err_and(|error| error.is_not_found());
-    let stored = match stored {
-        // A token that only deploys cannot read them. The controller fills them in all the same.
-        Err(error) if error.is_not_found() || error.code() == Some(pontoon_api::ErrorCode::Forbidden) => Values::new(),
-        found => found?,
-    };
-    // Only the controller knows whether it is a group, and it refuses what a group cannot have.
-    let project = local.load(stored.clone(), true).or_else(|error| local.load(stored, false).map_err(|_| error));
-    let gets_default_copy = |project: &compose::Project| {
-        let has_volumes = project.services.iter().any(|service| !service.volumes.is_empty());
-        has_volumes && project.copies.replica.is_none() && !project.copies.declines_replica
-    };
-    if is_new && project.as_ref().is_ok_and(gets_default_copy) {
-        let cost = crate::second_copies::cost_of_new_app(&session.client, Some(&local.name), 0).await;
+    let (client, name) = (&session.client, &local.name);
+    let known = visible(client.send(call::show_project(name)).await)?;
+    // A token that only deploys cannot read them. The controller fills them in all the same.
+    let mut stored = visible(client.send(call::show_project_env(name)).await)?.unwrap_or_default();
+    let (project, mut archive) = local.pack(&stored).with_context(|| refused(&args.path))?;
+    let has_volumes = project.services.iter().any(|service| !service.volumes.is_empty());
+    let is_new = known.is_none_or(|known| known.services.iter().all(|one| !one.composed || one.live.is_none()));
+    if is_new && has_volumes && project.copies.replica.is_none() && !project.copies.declines_replica {
+        let cost = crate::second_copies::cost_of_new_app(client, Some(name), 0).await;
         cost.inspect(|cost| output::note(&format!("note: {cost}")));
     }
-    let packing = project.and_then(|project| local.disk.pack(&local.path, &project, local.shell.clone()));
-    let archive = packing.with_context(|| refused(&args.path))?;
     archive.secrets.iter().for_each(|path| output::note(&secret_warning(path)));
-    upload(session, &local.name, archive.file.path(), archive.size, args.pull).await.map(drop)
+    let query = DeployProjectQuery {
+        pull: args.pull,
+        propose: args.shows_plan(),
+        folder: local.path.parent().map(identity_of),
+        named_after_folder: local.is_named_after_folder,
+        ..DeployProjectQuery::default().with_choices(&local.choices)
+    };
+    let asks = !args.yes && args.shows_plan() && (is_new || project.check_values().is_err());
+    if asks || !local.choices.is_empty() {
+        let dry_run = DeployProjectQuery { dry_run: true, ..query.clone() };
+        let plan = send(client, name, (archive.file.path(), archive.size), &dry_run).await?;
+        let is_ignored = plan.file.is_none() && !local.choices.is_empty();
+        anyhow::ensure!(!is_ignored, "the cluster cannot choose addresses yet; run `pontoon upgrade` first");
+        let set = if asks { plan::agree(&plan, false)? } else { Values::new() };
+        if !set.is_empty() {
+            stored.extend(set.clone());
+            (_, archive) = local.pack(&stored).with_context(|| refused(&args.path))?;
+            plan::store(client, name, ChangeProject { set, ..ChangeProject::default() }).await?;
+        }
+    }
+    let plan = send(client, name, (archive.file.path(), archive.size), &query).await?;
+    if !asks {
+        follow::print_changes(&plan);
+    }
+    follow::to_its_end(session, &plan).await.map(drop)
 }
 
 /// Deploys the compose file in an archive, and returns the id of the deploy once it has succeeded.
 pub(super) async fn upload(
     session: &Session,
     name: &ProjectName,
-    archive: &Path,
-    total: u64,
-    pull: bool,
+    archive: (&Path, u64),
+    query: &DeployProjectQuery,
 ) -> anyhow::Result<u64> {
-    let progress = Arc::new(Progress::start());
-    let call = call::deploy_project(name, &DeployProjectQuery { pull, ..DeployProjectQuery::default() });
-    let plan = session.client.upload_shown(call, archive, total, &progress).await;
-    drop(progress);
-    let plan = plan.map_err(|error| match error.code() {
-        Some(_) => anyhow::Error::from(error).context(format!("{name} was not deployed")),
-        None => anyhow::Error::from(error)
-            .context(format!("`pontoon project show {name}` says whether its deploy has begun")),
-    })?;
+    let plan = send(&session.client, name, archive, query).await?;
     follow::print_changes(&plan);
     follow::to_its_end(session, &plan).await
+}
+
+async fn send(
+    client: &Client,
+    name: &ProjectName,
+    (archive, size): (&Path, u64),
+    query: &DeployProjectQuery,
+) -> anyhow::Result<ProjectPlan> {
+    let progress = Arc::new(Progress::start());
+    let plan = client.upload_shown(call::deploy_project(name, query), archive, size, &progress).await;
+    plan.map_err(|error| match error.code().is_some() || query.dry_run {
+        true => anyhow::Error::from(error).context(format!("{name} was not deployed")),
+        false => anyhow::Error::from(error)
+            .context(format!("`pontoon project show {name}` says whether its deploy has begun")),
+    })
 }
 
 pub(super) fn dry_run(format: Format, args: DeployArgs) -> anyhow::Result<()> {
@@ -137,9 +181,16 @@ pub(super) fn dry_run(format: Format, args: DeployArgs) -> anyhow::Result<()> {
             output::note(&format!("note: {} needs a grant: {command}", service.name));
         }
     }
-    let plan = |service @ Service { name, app, image, manifest, .. }: &Service| {
+    let whole = ProjectPlan { file: Some(args.path.display().to_string()), ..project.plan() };
+    plan::show(&whole);
+    ProjectPlan::how_to_store(&project.name, &project.values).inspect(|advice| output::note(advice));
+    let plan = |(service @ Service { name, app, image, manifest, .. }, planned): (&Service, &PlannedService)| {
         let variables: Vec<_> = service.variables().keys().collect();
-        json!({ "service": name, "app": app, "dockerfile": image.dockerfile, "manifest": manifest, "variables": variables })
+        let urls = Vec::from_iter(planned.url.iter().chain(&planned.other_urls));
+        json!({
+            "service": name, "app": app, "dockerfile": image.dockerfile, "manifest": manifest, "variables": variables,
+            "urls": urls, "access": planned.access,
+        })
     };
     let row = |service: &Service| {
         let volumes: Vec<String> =
@@ -149,5 +200,5 @@ pub(super) fn dry_run(format: Format, args: DeployArgs) -> anyhow::Result<()> {
         [service.name.clone(), service.app.to_string(), service.process.to_string(), memory, volumes.join(" ")]
     };
     let text = table(["SERVICE", "APP", "PROCESS", "MEMORY", "VOLUMES"], project.services.iter().map(row));
-    Ok(output::print(format, &project.services.iter().map(plan).collect::<Vec<_>>(), |_| text)?)
+    Ok(output::print(format, &project.services.iter().zip(&whole.services).map(plan).collect::<Vec<_>>(), |_| text)?)
 }

@@ -62,7 +62,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         return Err(Usage("--manifest is for a folder; an archive needs its pontoon.toml at the top".into()).into());
     }
     let manifest = if is_archive { Manifest::default() } else { manifest_of(&args)? };
-    note_compose_file(&args.path);
+    note_compose_file(&args);
     let chosen = which_app::choose(client, &args, &manifest).await?;
     let app = chosen.name.clone();
     let secrets = secrets::read(&manifest.secrets, &args.path).await?;

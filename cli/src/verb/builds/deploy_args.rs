@@ -1,6 +1,6 @@
 //! What `pontoon deploy` was asked to do.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use pontoon_api::PreviewSettings;
@@ -8,6 +8,7 @@ use pontoon_api::apps::side_release::SetSideRelease;
 use pontoon_model::{ProcessName, SettingKey};
 
 use super::canary::CanaryShare;
+use super::compose::addresses::AddressArgs;
 use crate::args::AppArg;
 use crate::confirm::can_ask;
 use crate::error::Usage;
@@ -24,7 +25,7 @@ pub struct DeployArgs {
     pub path: PathBuf,
     #[command(flatten)]
     pub app: AppArg,
-    /// For a new app: carry out its plan without asking, which may create the app, databases and secrets
+    /// For a new app or project: carry out its plan without asking, which may create databases, secrets and addresses
     #[arg(short, long)]
     pub yes: bool,
     /// Leave the databases out of a new app's plan
@@ -40,6 +41,11 @@ pub struct DeployArgs {
     /// Deploy this compose file without its override file; later ones are merged into the first, as in Docker Compose
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["path", "archive_url"])]
     pub file: Vec<PathBuf>,
+    /// Deploy the folder as one app, although it has a compose file
+    #[arg(long, conflicts_with_all = ["file", "domain", "public", "private"])]
+    pub no_compose: bool,
+    #[command(flatten)]
+    pub addresses: AddressArgs,
     /// Use this file as the source's pontoon.toml, for one of several apps that are built from the same folder
     #[arg(long, value_name = "FILE", conflicts_with_all = ["archive_url", "image"])]
     pub manifest: Option<PathBuf>,
@@ -112,6 +118,8 @@ impl DeployArgs {
             set: Vec::new(),
             retry: false,
             file: Vec::new(),
+            no_compose: false,
+            addresses: AddressArgs::default(),
             manifest: None,
             archive_url: None,
             image: None,
@@ -133,10 +141,11 @@ impl DeployArgs {
         }
     }
 
-    /// Whether it deploys a compose file, which is then its `path`.
-    pub(super) fn take_compose_file(&mut self) -> bool {
-        self.file.first().into_iter().for_each(|first| self.path.clone_from(first));
-        !self.file.is_empty() || crate::compose::is_compose_file(&self.path)
+    /// Whether it has options that a compose file cannot have.
+    pub(super) fn is_for_one_app(&self) -> bool {
+        let is_side_release = self.preview || self.canary.is_some();
+        let names_source = self.image.is_some() || self.manifest.is_some() || self.archive_url.is_some();
+        is_side_release || names_source || self.version.is_some() || self.watch || self.force || !self.set.is_empty()
     }
 
     pub(super) fn manifest_file(&self) -> PathBuf {
@@ -192,11 +201,12 @@ pub(super) fn manifest_of(args: &DeployArgs) -> anyhow::Result<Manifest> {
     }
 }
 
-pub(super) fn note_compose_file(path: &Path) {
-    if let Some(file) = crate::compose::find_in(path).filter(|_| !path.join(crate::manifest::FILE).exists()) {
+pub(super) fn note_compose_file(args: &DeployArgs) {
+    let is_decided = args.no_compose || args.path.join(crate::manifest::FILE).exists();
+    if let Some(file) = crate::compose::find_in(&args.path).files.first().filter(|_| !is_decided) {
         output::note(&format!(
             "this deploys the folder as one app; for its services, run `pontoon deploy {}`",
-            file.display()
+            args.path.join(file).display()
         ));
     }
 }

@@ -30,14 +30,14 @@ use crate::session::Session;
 use crate::{output, wait};
 
 /// For the cluster's answer, without which the dry run goes on: somebody who is offline should not wait for retries.
-const HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn run(global: &GlobalArgs, args: &DeployArgs) -> anyhow::Result<()> {
     if args.is_archive() && args.manifest.is_some() {
         return Err(Usage("--manifest is for a folder; an archive needs its pontoon.toml at the top".into()).into());
     }
     let manifest = if args.is_archive() { Default::default() } else { manifest_of(args)? };
-    note_compose_file(&args.path);
+    note_compose_file(args);
     let app = args.app.app.clone().or(manifest.name).or_else(|| which_app::name_from_folder(&args.path)).context(
         "the name of this folder is not a valid app name: use --app NAME, or write name = \"...\" to pontoon.toml",
     )?;

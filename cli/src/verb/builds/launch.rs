@@ -61,7 +61,7 @@ pub(super) async fn agree(
     Ok(Some(plan))
 }
 
-fn show(rows: &[(String, String)]) {
+pub(super) fn show(rows: &[(String, String)]) {
     let width = rows.iter().map(|(label, _)| label.len()).max().unwrap_or_default();
     rows.iter().for_each(|(label, text)| output::note(&format!("  {label:width$}  {}", output::escaped(text))));
 }

@@ -76,7 +76,7 @@ pub enum Command {
 pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
     match command {
         Command::Deploy(args) if args.retry => Session::run(global, async |session| retry::run(session, &args).await),
-        Command::Deploy(mut args) => match (args.take_compose_file(), args.dry_run) {
+        Command::Deploy(mut args) => match (compose::which_file::take(global, &mut args)?, args.dry_run) {
             (true, true) => compose::dry_run(global.output, *args),
             (true, false) => Session::run(global, async |session| compose::run(session, *args).await),
             (false, true) => dry_run::run(global, &args),

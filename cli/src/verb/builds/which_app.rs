@@ -45,7 +45,8 @@ pub(super) async fn choose(client: &Client, args: &DeployArgs, manifest: &Manife
         return Ok(Chosen::new(name, true));
     }
     if !args.shows_plan() {
-        if let Some(compose) = crate::compose::find_in(&args.path) {
+        if let Some(file) = crate::compose::find_in(&args.path).files.first().filter(|_| !args.no_compose) {
+            let compose = args.path.join(file);
             let both = format!(
                 "run `pontoon deploy {}`, or give --app NAME to deploy the folder as one app",
                 compose.display()

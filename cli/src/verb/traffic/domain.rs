@@ -218,7 +218,8 @@ fn list(domains: &[Domain]) -> String {
     let row = |one: &Domain| {
         let failed = one.certificate.error.as_ref().map(|error| format!(" ({error})")).unwrap_or_default();
         let certificate = format!("{}{failed}", super::acme::state(&one.certificate));
-        [one.domain.clone(), one.app.to_string(), age(one.added_at), certificate]
+        let forwarding = one.forwarding.shown().map(|how| format!(" ({how})")).unwrap_or_default();
+        [one.domain.clone(), format!("{}{forwarding}", one.app), age(one.added_at), certificate]
     };
     table(["DOMAIN", "APP", "AGE", "CERTIFICATE"], domains.iter().map(row))
 }

@@ -206,7 +206,15 @@ impl State {
         let (status, restarts, limits_enforced) = (ServoStatus::exited(exit), old.restarts, old.limits_enforced);
         self.report_servo(
             &old,
-            &ServoReport { servo: id, status, address: None, restarts, limits_enforced, waits_for: None },
+            &ServoReport {
+                servo: id,
+                status,
+                address: None,
+                restarts,
+                limits_enforced,
+                waits_for: None,
+                other_ports: 0,
+            },
         );
         true
     }

@@ -73,7 +73,7 @@ impl State {
     /// Every app is made here.
     pub(crate) fn add_app(&mut self, project: &ProjectName, name: &AppName) -> Result<(), Rejected> {
         self.check_labels(name)?;
-        self.check_default_host(name)?;
+        self.check_default_host(project, name)?;
         self.check_inheritance(project, name)?;
         let project = self.project(project).map(|row| row.name.clone());
         let id = pontoon_model::AppId(self.next_owner_id());

@@ -43,6 +43,7 @@ impl State {
             limits_enforced: true,
             waits_for: None,
             author: None,
+            other_ports: 0,
         };
         self.note_last_servo(&servo);
         self.put_servo(servo);

@@ -132,7 +132,9 @@ impl State {
             ServoStatus::Gone if old.one_off.is_none() => ServoStatus::Starting,
             status => status.clone(),
         };
-        servo.address = report.address.or(old.address);
+        if report.address.is_some() {
+            (servo.address, servo.other_ports) = (report.address, report.other_ports);
+        }
         if let ServoStatus::Exited(exit) = &servo.status {
             servo.last_exit = Some(exit.clone());
         }

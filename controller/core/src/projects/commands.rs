@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pontoon_model::{AppName, CopySettings, Domain, Grant, ProjectName, Secret, ServiceChange, TemplateOrigin, wire};
+use pontoon_model::{
+    AddressChoices, Admission, AppName, ComposeSettings, CopySettings, Domain, Forwarding, Grant, ProjectName, Secret,
+    ServiceChange, TemplateOrigin, wire,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::builds::commands::BuildSource;
@@ -23,6 +26,9 @@ pub struct DeployProject {
     /// As in `AddDomain`, for the domains of its services.
     #[since(7)]
     pub near: BTreeSet<pontoon_model::ProjectId>,
+    /// Replaces that of the project.
+    #[since(8)]
+    pub compose: ComposeSettings,
 }
 
 #[wire]
@@ -35,6 +41,12 @@ pub struct ServicePlan {
     /// The services under its `depends_on` that have `restart: true`.
     #[since(8)]
     pub restarts_with: BTreeSet<String>,
+    /// For those of `domains` that do not have the default.
+    #[since(8)]
+    pub forwarding: Vec<(Domain, Forwarding)>,
+    /// In force before the service gets its domains or starts.
+    #[since(8)]
+    pub admission: Admission,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,12 +83,15 @@ pub struct ChangeProject {
     /// Locks or unlocks it. Then it must exist.
     #[since(7)]
     pub lock: Option<bool>,
+    /// For its next deploy.
+    #[since(8)]
+    pub addresses: AddressChoices,
 }
 
 impl ChangeProject {
     pub fn lock(project: ProjectName, is_locked: bool) -> Self {
-        let (variables, grant, revoke, copies) = Default::default();
-        Self { project, variables, grant, revoke, copies, lock: Some(is_locked) }
+        let (variables, grant, revoke, copies, addresses) = Default::default();
+        Self { project, variables, grant, revoke, copies, lock: Some(is_locked), addresses }
     }
 }
 

@@ -18,11 +18,11 @@ use crate::outcome::{Outcome, Rejected, Reply};
 use crate::placement::groups;
 use crate::planner::op::ProjectChange;
 use crate::state::State;
-use crate::traffic::commands::AddDomain;
 
 impl State {
     pub(crate) fn deploy_project(&mut self, command: &DeployProject) -> Result<(), Rejected> {
         let name = &command.project;
+        super::addresses::check_choices(&command.compose.addresses)?;
         self.ensure_project(name)?;
         if self.project_or_reject(name)?.running_deploy().is_some() {
             return Err(Rejected::conflict(format!(
@@ -47,6 +47,7 @@ impl State {
         self.change_project(name, |project| {
             project.deploy = Some(ProjectDeploy { id, started_at, steps, links, copies: command.copies });
             (project.template, project.local_variables) = (command.template.clone(), command.local_variables.clone());
+            project.compose.clone_from(&command.compose);
         });
         let wanted = command.services.values().filter_map(|plan| Some((&plan.app, self.wanted_settings(plan)?)));
         self.permit_shared_volumes(&Vec::from_iter(wanted));
@@ -156,9 +157,7 @@ impl State {
 
     fn first_step(&mut self, plan: &ServicePlan, command: &DeployProject) -> Result<Step, Rejected> {
         let app = &plan.app;
-        for domain in &plan.domains {
-            self.add_domain(&AddDomain { app: app.clone(), domain: domain.clone(), near: command.near.clone() })?;
-        }
+        self.give_addresses(plan, command)?;
         let step = |state| Step { app: app.clone(), state, change: None, build: None, deployment: None };
         let (source, change) = match &plan.action {
             ServiceAction::Keep => return Ok(step(StepState::Unchanged)),

@@ -1,5 +1,6 @@
 //! Projects: their settings, their apps, and deploys of compose files.
 
+mod addresses;
 mod apps;
 pub(crate) mod commands;
 mod deploys;

@@ -56,6 +56,7 @@ impl State {
         self.ensure_project(name)?;
         self.set_project_variables(name, command.variables.iter().map(|(name, value)| (name, value.as_ref())))?;
         self.share_variables(command)?;
+        self.choose_addresses(name, &command.addresses)?;
         for service in &command.revoke {
             self.revoke(name, service)?;
         }

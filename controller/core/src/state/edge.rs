@@ -62,6 +62,11 @@ impl Edge {
     }
 
     /// How many domains an app has.
+    /// Without those for its other ports.
+    pub fn main_domains_of<'a>(&'a self, app: &'a AppName) -> impl Iterator<Item = &'a Arc<DomainRow>> {
+        self.domains_of(app).filter(|row| row.forwarding.port.is_none())
+    }
+
     pub(crate) fn count_domains_of(&self, app: &AppName) -> usize {
         self.domains_by_app.get(app).map_or(0, OrdSet::len)
     }

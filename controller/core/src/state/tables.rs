@@ -151,7 +151,7 @@ impl State {
     pub(crate) fn put_servo(&mut self, mut servo: Servo) {
         servo.version = self.header.index;
         let old = self.servos.get(&servo.id).cloned();
-        let target = |servo: &Servo| self.is_routed(servo).then_some(servo.address);
+        let target = |servo: &Servo| self.is_routed(servo).then_some((servo.address, servo.other_ports));
         if old.as_deref().and_then(target) != target(&servo) {
             self.touch_routes();
         }

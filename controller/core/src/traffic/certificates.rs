@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_model::{Certificate, CertificateOrigin, Digest, OrderRow, Timestamp};
+use pontoon_model::{Certificate, CertificateOrigin, Digest, DomainRow, OrderRow, Timestamp};
 
 use crate::state::State;
 
@@ -164,6 +164,16 @@ pub fn is_expected(state: &State, host: &str) -> bool {
     is_ordered || shown(state, host).is_some()
 }
 
+/// Whether `host` is the default name of a service or of one of its other ports, and has only the domains of a compose
+/// file.
+fn is_default_name(state: &State, host: &str) -> bool {
+    let is_in_base = host.split_once('.').is_some_and(|(_, parent)| parent == state.settings().base_domain);
+    let is_of_app = is_in_base && state.owner_of_default_host(host).is_some();
+    let mut rows = state.edge().domains_at(host).peekable();
+    let is_of_file = |row: &Arc<DomainRow>| row.forwarding.port.is_some() || is_of_app && row.domain.path() != "/";
+    is_in_base && rows.peek().is_some() && rows.all(is_of_file)
+}
+
 /// Whether `host` uses the certificate of the zone's wildcard.
 fn is_covered(state: &State, host: &str) -> bool {
     state.edge().zone().is_some_and(|zone| zone.covers(host))
@@ -184,7 +194,7 @@ pub fn host(state: &State, host: &str, now: Timestamp, by_dns: bool) -> HostCert
     let ordering = match state.acme().row() {
         _ if host.starts_with('*') && !by_dns => Ordering::Wildcard,
         None => Ordering::Off,
-        Some(row) if row.settings.except.contains(host) => Ordering::Excepted,
+        Some(row) if row.settings.except.contains(host) || is_default_name(state, host) => Ordering::Excepted,
         Some(_) if uploaded.is_some_and(|row| row.ends > now.plus(UPLOADED_ENDS_SOON)) => Ordering::Covered,
         Some(_) => {
             let suggested = order.as_ref().and_then(|order| order.suggested);

@@ -4,7 +4,8 @@
 //! the base domain are refused if they would break that.
 
 use pontoon_model::{
-    AccessRow, AppName, CertificateOrigin, Digest, Domain, DomainRow, EdgeKeys, ProcessName, ReleaseNumber, TrafficRow,
+    AccessRow, AppName, CertificateOrigin, Digest, Domain, DomainRow, EdgeKeys, Forwarding, ProcessName, ProjectName,
+    ReleaseNumber, TrafficRow,
 };
 
 use super::commands::{
@@ -67,7 +68,8 @@ impl State {
                 domain.host()
             )));
         }
-        if let Some(other) = self.owner_of_default_host(domain.host()).filter(|other| other != app) {
+        let owner = self.owner_of_default_host(domain.host());
+        if let Some(other) = owner.filter(|owner| self.intrudes_on(owner, app, domain)) {
             return Err(Rejected::conflict(format!(
                 "{} is a host name of app {other}; choose another host name for {app}",
                 domain.host()
@@ -81,7 +83,8 @@ impl State {
         if self.edge.domains.len() >= MAX_DOMAINS {
             return Err(Rejected::conflict(format!("there are {MAX_DOMAINS} domains already; remove some first")));
         }
-        let row = DomainRow { domain: domain.clone(), app: app.clone(), added_at: self.header.time };
+        let (added_at, forwarding) = (self.header.time, Forwarding::default());
+        let row = DomainRow { domain: domain.clone(), app: app.clone(), added_at, forwarding };
         self.put_domain_row(row);
         self.end_wait_for(app, domain);
         Ok(Reply::Done)
@@ -228,12 +231,13 @@ impl State {
     }
 
     /// Refuses a new app whose default host names are domains of another app.
-    pub(crate) fn check_default_host(&self, name: &AppName) -> Result<(), Rejected> {
+    pub(crate) fn check_default_host(&self, project: &ProjectName, name: &AppName) -> Result<(), Rejected> {
         let host = default_host_of(self, name);
         self.check_not_dashboard(|own| own == host || self.preview_at(own, name).is_some())?;
         let Ok(first) = host.parse::<Domain>() else { return Ok(()) };
         // `/` sorts before all other paths.
-        let own = self.edge.domains.range(first..).next().filter(|(domain, _)| domain.host() == host);
+        let mut on_host = self.edge.domains.range(first..).take_while(|(domain, _)| domain.host() == host);
+        let own = on_host.find(|(domain, row)| !self.may_share_default_host(&row.app, domain, Some(project)));
         let previews = format!("{name}--v");
         let of_previews = || {
             let from = self.edge.domains.range(previews.parse::<Domain>().ok()?..);
@@ -254,8 +258,8 @@ impl State {
     pub(crate) fn check_base_domain(&self, base: &str) -> Result<(), Rejected> {
         self.check_not_dashboard(|host| self.owner_of_host_below(host, base).is_some())?;
         let clash = self.edge.domains().find_map(|row| {
-            let other = self.owner_of_host_below(row.domain.host(), base).filter(|other| *other != row.app)?;
-            Some((row, other))
+            let other = self.owner_of_host_below(row.domain.host(), base)?;
+            self.intrudes_on(&other, &row.app, &row.domain).then_some((row, other))
         });
         match clash {
             Some((row, other)) => Err(Rejected::conflict(format!(

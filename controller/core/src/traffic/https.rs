@@ -24,7 +24,7 @@ pub fn main_host<'a>(state: &'a State, app: &'a AppName, now: Timestamp) -> Opti
     let edge = state.edge();
     let www = edge.access.get(app).and_then(|row| row.access.www);
     let is_other_spelling = |host: &str| www.is_some_and(|www| (www == Www::Add) != host.starts_with("www."));
-    let whole = edge.domains_of(app).filter(|row| row.domain.wildcard().is_none() && row.domain.path() == "/");
+    let whole = edge.main_domains_of(app).filter(|row| row.domain.wildcard().is_none() && row.domain.path() == "/");
     let secure = whole.filter(|row| is_secure(state, row.domain.host(), now));
     secure.min_by_key(|row| (is_other_spelling(row.domain.host()), row.added_at)).map(|row| row.domain.host())
 }

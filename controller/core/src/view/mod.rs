@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use pontoon_model::{
     App, AppName, Assignment, Build, BuildSpec, CollectMap, Commit, CpuMillis, DatabaseVariables, Digest, EdgeEntry,
-    EdgeKey, EdgeTable, HealthCheck, Host, HostName, HostState, Location, MemoryBytes, Overrides, Phase, PortRow,
-    ProcessName, Release, ReleaseSettings, ReplicationRow, Route, RouteServo, RouteTable, Runtime, Secret, SecretPlace,
-    ServiceSettings, Servo, ServoId, ServoSpec, SideRelease, Size, VolumeMount, VolumesRow,
+    EdgeKey, EdgeTable, Forwarding, HealthCheck, Host, HostName, HostState, Location, MemoryBytes, Overrides, Phase,
+    PortRow, ProcessName, Release, ReleaseSettings, ReplicationRow, Route, RouteServo, RouteTable, Runtime, Secret,
+    SecretPlace, ServiceSettings, Servo, ServoId, ServoSpec, SideRelease, Size, VolumeMount, VolumesRow,
 };
 
 use crate::data::{replication, volume_replica};
@@ -313,7 +313,7 @@ fn previous_bundle(state: &State, build: &Build) -> Option<pontoon_model::BlobRe
 
 /// A host name at which users reach an app: preferably one of its own domains, else the default host name.
 fn own_host(state: &State, app: &AppName) -> String {
-    let own = state.edge().domains_of(app).map(|row| &row.domain).find(|domain| domain.wildcard().is_none());
+    let own = state.edge().main_domains_of(app).map(|row| &row.domain).find(|domain| domain.wildcard().is_none());
     let awaited = || state.app(app)?.awaited_host.clone();
     own.map(|domain| domain.host().to_owned()).or_else(awaited).unwrap_or_else(|| default_host_of(state, app))
 }
@@ -350,7 +350,8 @@ pub fn route_table_after(table: &RouteTable, old: &State, new: &State) -> RouteT
     RouteTable { version: new.route_version(), routes }
 }
 
-/// All routes of an app: its default host name, one for each side release, and one for each process type with a port.
+/// All routes of an app: its default host name, one for each side release, each process type with a port, and each
+/// other port of its web process.
 fn routes_of<'a>(state: &'a State, app: &'a App) -> impl Iterator<Item = Route> + 'a {
     let ports = state.edge().ports_of(&app.name);
     let of_port = |row: &'a Arc<PortRow>| {
@@ -359,7 +360,27 @@ fn routes_of<'a>(state: &'a State, app: &'a App) -> impl Iterator<Item = Route> 
     };
     let web = route(state, app, default_host(state, app), &ProcessName::web());
     let beside = state.edge().beside_of(&app.name).iter().filter_map(|beside| side_route(state, app, beside));
-    std::iter::once(web).chain(beside).chain(ports.map(of_port))
+    let others = other_ports(state, app).map(|port| port_route(state, app, port));
+    std::iter::once(web).chain(beside).chain(ports.map(of_port)).chain(others)
+}
+
+fn other_ports<'a>(state: &'a State, app: &App) -> impl Iterator<Item = u16> + use<'a> {
+    state.live_release(&app.name).into_iter().flat_map(|release| release.settings.container.other_ports.iter().copied())
+}
+
+fn port_route(state: &State, app: &App, port: u16) -> Route {
+    let mut route = route(state, app, Route::name_of_port(&app.name, port), &ProcessName::web());
+    let published = |target: &RouteServo| {
+        let servo = state.servo(target.id)?;
+        let ports = &state.release(&servo.app, servo.release)?.settings.container.other_ports;
+        let at = ports.iter().take(servo.other_ports.into()).position(|other| *other == port)?;
+        target.address.port().checked_add(u16::try_from(at + 1).ok()?)
+    };
+    route.servos.retain_mut(|target| published(target).map(|port| target.address.set_port(port)).is_some());
+    if route.servos.is_empty() && route.reason.is_empty() {
+        route.reason = format!("its host does not publish port {port}; upgrade that host, and restart the app");
+    }
+    route
 }
 
 fn side_route(state: &State, app: &App, beside: &SideRelease) -> Option<Route> {
@@ -377,7 +398,8 @@ fn hosts_of(state: &State, app: &App) -> Vec<String> {
     let ports = state.edge().ports_of(&app.name).map(|row| Route::name_of_process(&app.name, &row.process));
     let beside = state.edge().beside_of(&app.name).iter().filter_map(SideRelease::release);
     let beside = beside.map(|number| host_of_beside(state, &app.name, number));
-    std::iter::once(default_host(state, app)).chain(beside).chain(ports).collect()
+    let others = other_ports(state, app).map(|port| Route::name_of_port(&app.name, port));
+    std::iter::once(default_host(state, app)).chain(beside).chain(ports).chain(others).collect()
 }
 
 fn route(state: &State, app: &App, host: String, process: &ProcessName) -> Route {
@@ -440,9 +462,11 @@ pub fn edge_table_after(table: &EdgeTable, old: &State, new: &State) -> EdgeTabl
     };
     let same_base = old.settings() == new.settings();
     for (domain, row) in &now.domains {
-        let is_same = same_base && before.domains.get(domain).is_some_and(|old| old.app == row.app);
-        let route = || default_host_of(new, &row.app);
-        put(EdgeKey::Domain(domain.clone()), is_same, &|| EdgeEntry::Domain { domain: domain.clone(), route: route() });
+        let is_same = same_base && before.domains.get(domain) == Some(row);
+        let Forwarding { port, strips_prefix } = row.forwarding;
+        let route = || port.map_or_else(|| default_host_of(new, &row.app), |port| Route::name_of_port(&row.app, port));
+        let entry = || EdgeEntry::Domain { domain: domain.clone(), route: route(), strips_prefix };
+        put(EdgeKey::Domain(domain.clone()), is_same, &entry);
     }
     for (app, row) in &now.traffic {
         let is_same = before.traffic.get(app).is_some_and(|old| Arc::ptr_eq(old, row));

@@ -154,7 +154,15 @@ impl Simulation {
             let Some((host, status)) = host.zip(next_status(servo)) else { continue };
             let address = status.is_up().then(|| ([127, 0, 0, 1], 1).into());
             let (restarts, limits_enforced) = (servo.restarts, true);
-            let report = ServoReport { servo: servo.id, status, address, restarts, limits_enforced, waits_for: None };
+            let report = ServoReport {
+                servo: servo.id,
+                status,
+                address,
+                restarts,
+                limits_enforced,
+                waits_for: None,
+                other_ports: 0,
+            };
             self.apply(ReportServos { host: host.name.clone(), incarnation: host.incarnation, reports: vec![report] });
         }
     }

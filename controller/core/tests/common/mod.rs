@@ -431,8 +431,15 @@ impl World {
                 ([127, 0, 0, 1], self.next_port).into()
             })
         });
-        let report =
-            ServoReport { servo, status, address, restarts: row.restarts, limits_enforced: true, waits_for: None };
+        let report = ServoReport {
+            servo,
+            status,
+            address,
+            restarts: row.restarts,
+            limits_enforced: true,
+            waits_for: None,
+            other_ports: 0,
+        };
         self.apply(ReportServos { host: host.name.clone(), incarnation: host.incarnation, reports: vec![report] })
             .unwrap();
     }

@@ -30,7 +30,18 @@ fn deploy(world: &mut World, services: &[(&str, &str, &[&str])], snapshots: Opti
         let action = ServiceAction::Deploy(Box::new((build, change)));
         let restarts_with = needs.iter().filter(|_| service.starts_with("cache")).map(ToString::to_string).collect();
         let (app, aliases, domains) = (name(service), [].into(), Vec::new());
-        (service.to_string(), ServicePlan { app, aliases, domains, action, restarts_with })
+        (
+            service.to_string(),
+            ServicePlan {
+                app,
+                aliases,
+                domains,
+                action,
+                restarts_with,
+                admission: Default::default(),
+                forwarding: Default::default(),
+            },
+        )
     };
     let (project, services) = (name("wiki"), services.iter().map(plan).collect());
     let (variables, local_variables, template) = Default::default();
@@ -44,6 +55,7 @@ fn deploy(world: &mut World, services: &[(&str, &str, &[&str])], snapshots: Opti
         local_variables,
         copies,
         template,
+        compose: Default::default(),
     };
     world.apply(deploy).unwrap();
     (0..3).for_each(|_| end_build(world, digest));

@@ -38,6 +38,7 @@ fn deploy_preview(world: &mut World, trusted: bool) {
             local_variables,
             copies,
             template,
+            compose: Default::default(),
         })
         .unwrap();
     finish_builds(world, "none");
@@ -90,7 +91,7 @@ fn a_preview_takes_over_no_project_and_gets_around_no_password_or_quota() {
     assert!(world.state.project(&name("shop-pr-2")).is_some());
 
     begin(&mut world, &[service("site")], "1").unwrap();
-    let login = Some(Login { user: "me".into(), hash: "hash".into() });
+    let login = Some(Login::new("me", "hash"));
     let access = Access { login: login.clone(), ..Access::default() };
     world.apply(SetAccess { app: app("site"), access, after: None }).unwrap();
     deploy_preview(&mut world, true);

@@ -106,6 +106,7 @@ fn take(world: &mut World, step: &Step) {
             revoke: ["a".into()].into(),
             copies: [].into(),
             lock: None,
+            addresses: Default::default(),
         }
         .into(),
         Step::Destroy(volumes) => DestroyProject { project, volumes }.into(),

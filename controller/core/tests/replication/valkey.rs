@@ -122,7 +122,15 @@ fn a_standby_that_exits_before_its_first_report_gets_its_former_servo_back() {
     cluster.run_until(|change| matches!(change, Change::Place { .. }));
     let servo = cluster.members().standbys().next().unwrap().1.servo.unwrap();
     let status = ServoStatus::exited(Exit { code: 137, reason: "ran out of memory".into(), last_lines: Vec::new() });
-    let report = ServoReport { servo, status, address: None, restarts: 3, limits_enforced: true, waits_for: None };
+    let report = ServoReport {
+        servo,
+        status,
+        address: None,
+        restarts: 3,
+        limits_enforced: true,
+        waits_for: None,
+        other_ports: 0,
+    };
     cluster.world.apply(ReportServos { host: standby, incarnation: Incarnation(1), reports: vec![report] }).unwrap();
     for _ in 0..70 {
         cluster.world.tick(Duration::from_secs(1));

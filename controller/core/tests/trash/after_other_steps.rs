@@ -24,7 +24,17 @@ pub(super) fn share(world: &mut World, project: &str, variable: &str, value: Opt
     let copy = || value.iter().map(|value| (variable.to_owned(), value.clone())).collect();
     let copies = world.state.apps_in(&project).map(|app| (app.name.clone(), copy())).collect();
     let variables = [(variable.to_owned(), value)].into();
-    world.apply(ChangeProject { project, variables, grant: [].into(), revoke: [].into(), copies, lock: None }).unwrap();
+    world
+        .apply(ChangeProject {
+            project,
+            variables,
+            grant: [].into(),
+            revoke: [].into(),
+            copies,
+            lock: None,
+            addresses: Default::default(),
+        })
+        .unwrap();
     world.converge();
 }
 

@@ -67,7 +67,12 @@ impl Folder {
     }
 
     /// Blocks the thread.
-    pub(super) fn pack(self, pack: Packer) -> Answer<Packed> {
+    pub(super) fn has_compose_file(&self) -> bool {
+        let mut entries = std::fs::read_dir(&self.top).into_iter().flatten().flatten();
+        entries.any(|entry| pontoon_source::compose::is_compose_name(&entry.file_name().to_string_lossy()))
+    }
+
+    pub(super) fn pack(&self, pack: Packer) -> Answer<super::Archive> {
         let top = self.top.display().to_string();
         let for_user = |text: &str| text.replace(&format!("{top}/"), "").replace(&top, "the folder");
         let mut packed = pack(&self.top).map_err(|error| {
@@ -75,7 +80,7 @@ impl Folder {
             Failure::of_field("files", for_user(&format!("{error}{cause}")))
         })?;
         packed.warnings = packed.warnings.iter().map(|warning| for_user(warning)).collect();
-        Ok(packed)
+        Ok(super::Archive::Folder(Box::new(packed)))
     }
 }
 

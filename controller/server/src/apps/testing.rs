@@ -67,7 +67,8 @@ pub(crate) fn build(
 
 /// As the agent of the host in [`cluster`].
 pub(super) fn report(state: &mut State, now: Timestamp, servo: ServoId, status: ServoStatus, restarts: u32) {
-    let report = ServoReport { servo, status, address: None, restarts, limits_enforced: true, waits_for: None };
+    let report =
+        ServoReport { servo, status, address: None, restarts, limits_enforced: true, waits_for: None, other_ports: 0 };
     apply(state, now, ReportServos { host: "a".parse().unwrap(), incarnation: Incarnation(1), reports: vec![report] });
 }
 

@@ -1,6 +1,7 @@
 //! Deploys the compose file of a fetched commit, as `git push` would.
 
 use pontoon_api::projects::ProjectPlan;
+use pontoon_api::query::DeployProjectQuery;
 use pontoon_core::State;
 use pontoon_model::git::{Attempt, GitSource, Outcome};
 use pontoon_model::operations::Stop;
@@ -37,8 +38,13 @@ pub(super) fn outcome_of(state: &State, operation: OperationId) -> Option<Outcom
 }
 
 impl Checkout {
-    /// The files of a fetched commit, and the warnings about them.
-    async fn compose_files(&self, commit: &str, source: &GitSource, trusted: bool) -> ApiResult<(Upload, Vec<String>)> {
+    /// The files of a fetched commit, the request to deploy them, and the warnings about them.
+    pub(super) async fn compose_files(
+        &self,
+        commit: &str,
+        source: &GitSource,
+        trusted: bool,
+    ) -> ApiResult<(Upload, DeployProjectQuery, Vec<String>)> {
         let within = |path: &String| match &source.dir {
             Some(folder) => path.strip_prefix(folder)?.strip_prefix('/').map(str::to_owned),
             None => Some(path.clone()),
@@ -49,7 +55,20 @@ impl Checkout {
         let wanted =
             Wanted { commit: commit.to_owned(), folder: source.dir.clone(), manifest: None, with_ignored: true };
         let packed = self.pack_wanted(wanted, trusted).await?;
-        Ok((upload::read(packed.file.path().to_owned(), file).await?, packed.warnings))
+        let query = DeployProjectQuery { file, ..DeployProjectQuery::default() };
+        Ok((upload::read(packed.file.path().to_owned()).await?, query, packed.warnings))
+    }
+
+    pub(super) async fn deploy_files(
+        &self,
+        caller: &Caller,
+        project: &ProjectName,
+        files: Upload,
+        query: &DeployProjectQuery,
+    ) -> ApiResult<ProjectPlan> {
+        let sources =
+            GitSources { downloads: self.sync.downloads.clone(), repositories: self.sync.repositories.clone() };
+        Ok(upload::deploy_upload(&self.sync.api, &sources, caller, project.clone(), files, query).await?.body)
     }
 
     /// Starts the deploy of a fetched commit. Also returns the warnings about its files.
@@ -60,19 +79,18 @@ impl Checkout {
         (commit, source): (&str, &GitSource),
         trusted: bool,
     ) -> ApiResult<(ProjectPlan, Vec<String>)> {
-        let (files, warnings) = self.compose_files(commit, source, trusted).await?;
-        let sources =
-            GitSources { downloads: self.sync.downloads.clone(), repositories: self.sync.repositories.clone() };
-        let plan =
-            upload::deploy_upload(&self.sync.api, &sources, caller, project.clone(), files, false, false).await?;
-        Ok((plan.body, warnings))
+        let (files, query, warnings) = self.compose_files(commit, source, trusted).await?;
+        Ok((self.deploy_files(caller, project, files, &query).await?, warnings))
     }
 
     /// Otherwise a connection that was meant for a new app would reserve that app's name.
     pub(super) async fn check_has_compose_file(&mut self, project: &ProjectName, source: &GitSource) -> ApiResult<()> {
         self.fetch(&[(&format!("refs/heads/{}", source.branch.as_deref().unwrap_or_default()), FETCHED)], 1).await?;
         let commit = self.inspect(|repository, _| repository.describe(FETCHED)).await?;
-        self.compose_files(&commit.id, source, true).await.map(drop).map_err(|error| {
+        let state = self.sync.api.cluster.feed.snapshot();
+        let files = self.compose_files(&commit.id, source, true).await;
+        let chosen = files.and_then(|(mut files, query, _)| upload::choose_file(&state, project, &mut files, &query));
+        chosen.map(drop).map_err(|error| {
             error.within(&format!(
                 "{project} is a project, so the branch needs a compose file, which --manifest can name (for a single app, run `pontoon \
                  app create` first)"

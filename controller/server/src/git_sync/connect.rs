@@ -4,13 +4,14 @@ use axum::extract::State as Context;
 use pontoon_api::Source;
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::git_sync::{ConnectGit, FindRepositories, GitChanged, Repositories};
-use pontoon_api::query::InspectQuery;
+use pontoon_api::projects::{InspectGitProject, ProjectPlan};
+use pontoon_api::query::{DeployProjectQuery, InspectQuery};
 use pontoon_core::State;
 use pontoon_core::command::{ChangeGit, GitChange};
 use pontoon_kit::network::is_public;
-use pontoon_model::AppName;
 use pontoon_model::accounts::Role;
 use pontoon_model::git::{Forge, ForgeKind, GitRemote, GitRow, GitSource};
+use pontoon_model::{AppName, ProjectName};
 use reqwest::Url;
 
 use super::address::{Address, apis, host_of, web_url};
@@ -126,20 +127,44 @@ pub(crate) async fn inspect(
     Query(query): Query<InspectQuery>,
     Json(body): Json<ConnectGit>,
 ) -> ApiResult<Json<Source>> {
-    let (api, address) = (&sync.api, Address::parse(&body.url)?);
-    let _permit = source::permit(api)?;
-    let credentials = credentials(&body, &address, Credentials::default()).await?;
-    let mut checkout = Checkout::new(&sync, address, credentials).await?;
-    let source = body.source.checked().map_err(ApiError::invalid)?;
-    let branch = GitSource { branch: source.branch.clone(), ..GitSource::default() };
-    let branch = tried(&mut checkout, branch).await?.0.branch.unwrap_or_default();
-    checkout.fetch(&[(&format!("refs/heads/{branch}"), FETCHED)], 1).await?;
-    let commit = checkout.inspect(|repository, _| repository.describe(FETCHED)).await?;
-    let packed = checkout.pack(&commit.id, &source, true).await?;
+    let (api, _permit) = (&sync.api, source::permit(&sync.api)?);
+    let (checkout, commit, source) = newest_commit(&sync, &body).await?;
+    let packed = checkout.pack(&commit, &source, true).await?;
     let mut found =
         source::for_new_app(api, &caller, &query, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
     found.notes.extend(packed.warnings);
     Ok(Json(found))
+}
+
+pub(crate) async fn inspect_project(
+    Context(sync): Context<GitSync>,
+    caller: Caller,
+    Path(project): Path<ProjectName>,
+    Json(InspectGitProject { repository, set, addresses }): Json<InspectGitProject>,
+) -> ApiResult<Json<ProjectPlan>> {
+    caller.check_role(&project, Role::Admin)?;
+    let _permit = source::permit(&sync.api)?;
+    let (checkout, commit, source) = newest_commit(&sync, &repository).await?;
+    let (mut files, query, warnings) = checkout.compose_files(&commit, &source, true).await?;
+    files.settings.variables = set;
+    let if_preferred = sync.api.cluster.feed.look(|state| state.project(&project).is_none());
+    let query = DeployProjectQuery { dry_run: true, propose: true, if_preferred, ..query }.with_choices(&addresses);
+    let mut plan = checkout.deploy_files(&caller, &project, files, &query).await?;
+    plan.notes.extend(warnings);
+    Ok(Json(plan))
+}
+
+/// Fetches it from a repository that is not connected. Also returns the checked settings.
+async fn newest_commit(sync: &GitSync, body: &ConnectGit) -> ApiResult<(Checkout, String, GitSource)> {
+    let address = Address::parse(&body.url)?;
+    let credentials = credentials(body, &address, Credentials::default()).await?;
+    let mut checkout = Checkout::new(sync, address, credentials).await?;
+    let source = body.source.clone().checked().map_err(ApiError::invalid)?;
+    let branch = GitSource { branch: source.branch.clone(), ..GitSource::default() };
+    let branch = tried(&mut checkout, branch).await?.0.branch.unwrap_or_default();
+    checkout.fetch(&[(&format!("refs/heads/{branch}"), FETCHED)], 1).await?;
+    let commit = checkout.inspect(|repository, _| repository.describe(FETCHED)).await?;
+    Ok((checkout, commit.id, source))
 }
 
 /// The source that a connected app would deploy now. `None` if it waits for its first tag.

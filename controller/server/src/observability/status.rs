@@ -258,6 +258,7 @@ mod tests {
             last_exit: None,
             limits_enforced: true,
             waits_for: None,
+            other_ports: 0,
         };
         change(&mut servo);
         Arc::new(servo)

@@ -32,6 +32,7 @@ pub(super) fn project(state: &State, row: &Project, waiting: &WaitReasons, calle
         name: row.name.clone(),
         services,
         locked: row.is_locked,
+        compose: row.compose.clone(),
         quota: row.quota,
         network: state.network_of(&row.name).cloned(),
         used: api::QuotaUse {
@@ -83,7 +84,7 @@ pub(super) fn has_finished(state: &State, app: &AppName) -> bool {
 
 /// At one of its own domains, if it has any.
 pub(super) fn url_of_app(state: &State, app: &AppName) -> String {
-    let own = state.edge().domains_of(app).map(|row| &row.domain).find(|domain| !domain.host().contains('*'));
+    let own = state.edge().main_domains_of(app).map(|row| &row.domain).find(|domain| !domain.host().contains('*'));
     own.map_or_else(|| format!("{}/", url_of(state, &default_host_of(state, app))), |own| url_at(state, own))
 }
 

@@ -1,6 +1,6 @@
 //! Starts a deploy of a project. Nothing is stored or proposed before all of it has been checked.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::BufWriter;
 
 use pontoon_api::Changed;
@@ -10,8 +10,8 @@ use pontoon_api::projects::{PlannedService, ProjectPlan};
 use pontoon_core::operations::steps;
 use pontoon_core::{State, command};
 use pontoon_model::accounts::Role;
-use pontoon_model::{BlobRef, Domain, ServiceSettings, TemplateOrigin};
-use pontoon_source::compose::{Postgres, Project, Service, Upload, Values};
+use pontoon_model::{BlobRef, ComposeSettings, ServiceSettings, TemplateOrigin};
+use pontoon_source::compose::{Options, Postgres, Project, Service, Upload, Values};
 use pontoon_source::{Detected, History};
 
 use super::plan::{self, Plan};
@@ -40,17 +40,18 @@ pub(super) struct Wanted {
     /// They become variables of the project.
     pub(super) variables: Values,
     pub(super) local_variables: BTreeSet<String>,
-    /// By service.
-    pub(super) domains: BTreeMap<String, Vec<Domain>>,
+    /// What the project keeps.
+    pub(super) compose: ComposeSettings,
     pub(super) template: Option<TemplateOrigin>,
     /// The service that a replicated one replaces.
     pub(super) postgres: Option<Postgres>,
 }
 
 impl Wanted {
-    pub(super) fn new(upload: Upload, project: Project, is_group: bool) -> Self {
-        let (variables, local_variables, domains, template, postgres) = Default::default();
-        Self { upload, project, is_group, pulls: false, variables, local_variables, domains, template, postgres }
+    pub(super) fn new(upload: Upload, project: Project, options: &Options) -> Self {
+        let (is_group, variables, compose) = (options.is_group, project.generated.clone(), options.compose.clone());
+        let (local_variables, template, postgres) = Default::default();
+        Self { upload, project, is_group, pulls: false, variables, local_variables, compose, template, postgres }
     }
 }
 
@@ -62,6 +63,9 @@ pub(super) struct Source {
 
 pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: bool) -> ApiResult<Applied<ProjectPlan>> {
     check_scopes(caller, &api.cluster.feed.snapshot(), &wanted.project)?;
+    if !dry_run {
+        wanted.project.check_values().map_err(refused)?;
+    }
     let (wanted, sources, files) = pack(api, wanted).await?;
     let newest = api.cluster.newest_state().await?;
     let new_database = wanted.postgres.as_ref().filter(|postgres| newest.project_of(&postgres.app).is_none());
@@ -124,11 +128,9 @@ fn deploy_command(
     shown: &Plan,
 ) -> ApiResult<command::DeployProject> {
     let plan = Plan::new(cluster, state, wanted, sources)?;
-    if caller.is_of_projects() {
-        for service in plan.services.values() {
-            service.domains.iter().try_for_each(|domain| {
-                domain_rights::check(state, caller, Some(&wanted.project.name), &service.app, domain)
-            })?;
+    for service in plan.services.values() {
+        for domain in service.domains.iter().filter(|domain| is_new_domain(state, &service.app, domain)) {
+            domain_rights::check(state, caller, Some(&wanted.project.name), &service.app, domain)?;
         }
     }
     if plan.changes != shown.changes {
@@ -137,7 +139,9 @@ fn deploy_command(
     let domains = plan.services.values().flat_map(|service| &service.domains);
     let mut copies = wanted.project.copies;
     copies.declines_replica &= state.feature_level() >= pontoon_core::level::SECOND_COPIES;
+    let keeps_settings = state.feature_level() >= pontoon_core::level::COMPOSE_ADDRESSES;
     Ok(command::DeployProject {
+        compose: if keeps_settings { wanted.compose.clone() } else { ComposeSettings::default() },
         near: domains.flat_map(|domain| pontoon_core::rules::domains::projects_near(state, domain)).collect(),
         project: wanted.project.name.clone(),
         is_group: wanted.is_group,
@@ -147,6 +151,10 @@ fn deploy_command(
         copies,
         template: wanted.template.clone(),
     })
+}
+
+fn is_new_domain(state: &State, app: &pontoon_model::AppName, domain: &pontoon_model::Domain) -> bool {
+    state.edge().domain(domain).is_none_or(|row| row.app != *app)
 }
 
 fn check_scopes(caller: &Caller, state: &State, project: &Project) -> ApiResult<()> {
@@ -174,7 +182,7 @@ async fn pack(api: &Api, mut wanted: Wanted) -> ApiResult<(Wanted, Vec<Source>, 
         let (folder, name) = (api.store.temporary_folder(), wanted.project.services[at].name.clone());
         let packing = on_worker(move || {
             let file = tempfile::NamedTempFile::new_in(folder).map_err(|error| ApiError::internal(&error))?;
-            wanted.project.services[at].pack(&wanted.upload, BufWriter::new(file.as_file())).map_err(refused)?;
+            wanted.project.pack(at, &wanted.upload, BufWriter::new(file.as_file())).map_err(refused)?;
             Ok((wanted, file))
         });
         let file;
@@ -204,31 +212,24 @@ fn not_replaced(postgres: &Postgres, error: ApiError) -> ApiError {
 
 fn describe(state: &State, wanted: &Wanted, plan: &Plan) -> ProjectPlan {
     let project = &wanted.project;
-    let planned = |service: &Service| {
-        let own = wanted.domains.get(&service.name).and_then(|domains| domains.first());
-        let url = own.map(|domain| convert::url_at(state, domain));
-        PlannedService {
-            name: service.name.clone(),
-            app: service.app.clone(),
-            changes: plan.changes[&service.name].iter().map(ToString::to_string).collect(),
-            url: service.is_web().then(|| url.unwrap_or_else(|| convert::url_of_app(state, &service.app))),
+    let mut whole = project.plan();
+    for (planned, service) in whole.services.iter_mut().zip(&project.services) {
+        planned.changes = plan.changes[&service.name].iter().map(ToString::to_string).collect();
+        let first = service.exposure.as_ref().and_then(|exposure| exposure.addresses.first());
+        if first.is_some_and(|address| address.is_default && address.domain.path() == "/") && wanted.template.is_some()
+        {
+            planned.url = Some(convert::url_of_app(state, &service.app));
         }
-    };
+    }
     let managed = wanted.postgres.iter().map(|postgres| PlannedService {
-        name: postgres.service.clone(),
-        app: postgres.app.clone(),
         changes: state.app(&postgres.app).map_or(vec!["new: a replicated PostgreSQL".into()], |_| Vec::new()),
-        url: None,
+        ..PlannedService::unchanged(&postgres.service, &postgres.app)
     });
     ProjectPlan {
-        project: project.name.clone(),
         is_update: state.project(&project.name).is_some_and(|known| !known.services.is_empty()),
-        services: managed.chain(project.services.iter().map(planned)).collect(),
-        notes: project.notes.iter().cloned().chain(plan::notes(state, wanted)).collect(),
+        services: managed.chain(whole.services).collect(),
+        notes: whole.notes.into_iter().chain(plan::notes(state, wanted)).collect(),
         missing_grants: plan::missing_grants(state, project),
-        deploy: None,
-        operation: None,
-        template_digest: None,
-        replaceable_postgres: None,
+        ..whole
     }
 }

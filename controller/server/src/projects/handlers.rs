@@ -82,6 +82,7 @@ pub(crate) async fn change(
             grant: body.grant.clone(),
             revoke: body.revoke.clone(),
             lock: None,
+            addresses: body.addresses.clone(),
         })
     };
     let before = cluster.newest_state().await?;

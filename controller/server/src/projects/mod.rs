@@ -10,6 +10,7 @@ pub(crate) mod disk;
 pub(crate) mod handlers;
 pub(crate) mod members;
 pub(crate) mod network;
+mod options;
 mod plan;
 pub(crate) mod templates;
 #[cfg(test)]

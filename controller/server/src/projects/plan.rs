@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use pontoon_core::command::{BuildSource, ServiceAction, ServicePlan};
 use pontoon_core::{State, check_env_value, level};
 use pontoon_model::{
-    App, CollectMap, Completion, Deployed, Digest, Grant, Overrides, ProjectName, Scale, Secret, ServiceChange,
-    VolumeSettings,
+    App, CollectMap, Completion, Deployed, Digest, Forwarding, Grant, Overrides, ProjectName, Scale, Secret,
+    ServiceChange, VolumeSettings,
 };
 use pontoon_source::Detected;
 use pontoon_source::compose::{Project, Service, grant_command};
@@ -69,12 +69,16 @@ impl Plan {
             {
                 both.0.settings.start_retries = START_RETRIES;
             }
-            let domains = wanted.domains.get(&service.name).cloned().unwrap_or_default();
+            let exposure = service.exposure.clone().unwrap_or_default();
+            let own = || exposure.addresses.iter().filter(|address| !address.is_default);
+            let domains = own().map(|address| address.domain.clone()).collect();
+            let forwarded = own().filter(|address| address.forwarding != Forwarding::default());
+            let forwarding = forwarded.map(|address| (address.domain.clone(), address.forwarding)).collect();
             let is_stored = state.feature_level() >= level::DEPENDENT_RESTARTS;
             let restarting = service.needs.iter().filter(|(_, need)| need.restarts && is_stored);
             let restarts_with = restarting.map(|(name, _)| name.clone()).collect();
-            let (app, aliases) = (service.app.clone(), service.aliases.clone());
-            (service.name.clone(), ServicePlan { app, aliases, domains, action, restarts_with })
+            let (app, aliases, admission) = (service.app.clone(), service.aliases.clone(), exposure.admission);
+            (service.name.clone(), ServicePlan { app, aliases, domains, action, restarts_with, forwarding, admission })
         });
         let managed = wanted.postgres.iter().map(|postgres| {
             let (app, aliases) = (postgres.app.clone(), postgres.aliases.clone());
@@ -86,6 +90,8 @@ impl Plan {
                     domains: Vec::new(),
                     action: ServiceAction::Managed,
                     restarts_with: [].into(),
+                    admission: Default::default(),
+                    forwarding: Default::default(),
                 },
             )
         });
@@ -111,12 +117,22 @@ fn check_app(state: &State, project: &Project, service: &Service, detected: &Det
             app.name
         )));
     }
+    // Somebody has asked for just that.
+    if project.addresses.private.contains(&service.name) {
+        return Ok(());
+    }
     removes_web(state, &app.name, &detected.processes).map_or(Ok(()), |way_out| {
-        Err(ApiError::conflict(format!(
-            "{} has no web process, so {} would stop serving requests. Publish its HTTP port under `ports`. To remove web on purpose, \
-             {way_out} first",
-            service.name, app.name
-        )))
+        let (name, app) = (&service.name, &app.name);
+        Err(ApiError::conflict(match &service.withheld {
+            Some(why) => format!(
+                "{name} is to get no address, because {why}; but {app} serves requests now. To take its address away, \
+                 {way_out} first. To keep it, protect it with `pontoon http auth password USER --app {app}`"
+            ),
+            None => format!(
+                "{name} has no web process, so {app} would stop serving requests. Publish its HTTP port under `ports`. \
+                 To remove web on purpose, {way_out} first"
+            ),
+        }))
     })
 }
 

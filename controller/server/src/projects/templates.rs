@@ -1,7 +1,6 @@
 //! Templates and their sources.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::extract::State as Context;
 use futures_util::StreamExt;
@@ -11,15 +10,13 @@ use pontoon_api::projects::{
 };
 use pontoon_api::query::TemplateQuery;
 use pontoon_core::{State, check_env_value, command};
-use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
 use pontoon_model::{Domain, ProjectName, TemplateOrigin};
-use pontoon_source::compose::Values;
+use pontoon_source::compose::{Options, Values};
 use pontoon_source::templates::{Definition, Rendered, Setting};
 
 use super::upload::{self, GitSources};
-use super::variables::variables;
-use super::{catalogues, convert, deploy, refused};
+use super::{catalogues, deploy, options, refused};
 use crate::builds::download::Downloads;
 use crate::builds::source::permit;
 use crate::rest::caller::Caller;
@@ -105,8 +102,8 @@ pub(crate) async fn show(
     let _permit = permit(&api)?;
     let (template, definition) = catalogues::find(&downloads, &state, &source, &name).await?;
     let compose = definition.compose().map_err(refused)?;
-    let filling = Filling { project: ProjectName::of_other_apps(), values: Values::new(), domains: BTreeMap::new() };
-    let inputs = filling.render(&api, state, definition, |_, _| Ok(())).await?.inputs;
+    let options = Options::new(ProjectName::of_other_apps(), Values::new());
+    let inputs = Filling { options, domains: BTreeMap::new() }.render(&api, definition, |_, _| Ok(())).await?.inputs;
     Ok(Json(TemplateDetails { template, compose, inputs }))
 }
 
@@ -126,13 +123,12 @@ pub(crate) async fn deploy(
     if body.digest.is_some_and(|seen| seen != digest) {
         return Err(ApiError::conflict("the template has just changed in its catalogue; try again"));
     }
-    let mut values = variables(&api.cluster, &state, &name)?;
-    values.extend(body.set.clone());
-    let (filling, given) =
-        (Filling { project: name.clone(), values, domains: origin.domains.clone() }, body.set.clone());
+    let mut options = options::of_template(&api.cluster, &state, &name)?;
+    options.stored.extend(body.set.clone());
+    let (filling, given) = (Filling { options, domains: origin.domains.clone() }, body.set.clone());
     let complete =
         move |rendered: &mut Rendered, setting: &Setting| rendered.complete(setting, given.keys()).map_err(refused);
-    let rendered = filling.render(&api, state.clone(), definition, complete).await?;
+    let rendered = filling.render(&api, definition, complete).await?;
 
     let mut wanted = upload::load(&state, &sources, rendered.upload, rendered.options).await?;
     wanted.project.notes.extend(rendered.notes);
@@ -151,8 +147,8 @@ pub(crate) async fn deploy(
     }
     let replaceable_postgres =
         wanted.project.replaceable_postgres().filter(|_| is_new).map(|postgres| postgres.service);
-    wanted.variables = rendered.generated.into_iter().chain(body.set).collect_map();
-    (wanted.domains, wanted.template, wanted.pulls) = (rendered.domains, Some(origin), body.pull);
+    wanted.variables.extend(rendered.generated.into_iter().chain(body.set));
+    (wanted.template, wanted.pulls) = (Some(origin), body.pull);
     let Applied { index, body } = deploy::run(&api, &caller, wanted, body.dry_run).await?;
     Ok(Applied { index, body: ProjectPlan { template_digest: Some(digest), replaceable_postgres, ..body } })
 }
@@ -184,8 +180,7 @@ fn origin(state: &State, name: &ProjectName, body: &DeployTemplate) -> ApiResult
 
 /// What a template is filled with.
 struct Filling {
-    project: ProjectName,
-    values: Values,
+    options: Options,
     domains: BTreeMap<String, String>,
 }
 
@@ -193,20 +188,12 @@ impl Filling {
     async fn render(
         self,
         api: &Api,
-        state: Arc<State>,
         definition: Definition,
         then: impl FnOnce(&mut Rendered, &Setting) -> ApiResult<()> + Send + 'static,
     ) -> ApiResult<Rendered> {
         let temporary = api.store.temporary_folder();
         on_worker(move || {
-            let setting = Setting {
-                project: &self.project,
-                values: &self.values,
-                domains: &self.domains,
-                base_domain: &state.settings().base_domain,
-                url_of: &|host| convert::url_of(&state, host),
-                temporary: &temporary,
-            };
+            let setting = Setting { options: &self.options, domains: &self.domains, temporary: &temporary };
             let mut rendered = definition.render(&setting).map_err(refused)?;
             then(&mut rendered, &setting).map(|()| rendered)
         })

@@ -1,5 +1,6 @@
 //! Tests deploys of projects up to their builds, and who may start them.
 
+mod dialects;
 mod strangers;
 mod templates;
 mod trash;

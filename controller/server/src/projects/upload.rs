@@ -9,13 +9,13 @@ use http::HeaderMap;
 use pontoon_api::projects::ProjectPlan;
 use pontoon_api::query::DeployProjectQuery;
 use pontoon_core::State;
+use pontoon_core::level;
 use pontoon_core::placement::groups;
 use pontoon_model::ProjectName;
 use pontoon_source::compose::{self, Options, Project, Tree, Upload};
 
 use super::deploy::{self, Wanted};
-use super::variables::variables;
-use super::{plan, refused};
+use super::{options, plan, refused};
 use crate::builds::download::Downloads;
 use crate::builds::git::{Repositories, remote_settings};
 use crate::builds::source;
@@ -31,21 +31,20 @@ pub(crate) async fn deploy(
     Context(sources): Context<GitSources>,
     caller: Caller,
     Path(name): Path<ProjectName>,
-    Query(DeployProjectQuery { file, dry_run, pull }): Query<DeployProjectQuery>,
+    Query(query): Query<DeployProjectQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Applied<ProjectPlan>> {
     let allowed = api.cluster.feed.look(|state| caller.check_project_if_any(state, &name));
     let (_permit, mut incoming) = source::receive(&api, allowed, &headers, body).await?;
     let path = incoming.flushed().await?.to_owned();
-    let upload = read(path, file).await?;
+    let upload = read(path).await?;
     drop(incoming);
-    deploy_upload(&api, &sources, &caller, name, upload, pull, dry_run).await
+    deploy_upload(&api, &sources, &caller, name, upload, &query).await
 }
 
-/// `file` is the compose file in the archive, if it has none of the usual names.
-pub(crate) async fn read(archive: PathBuf, file: Option<String>) -> ApiResult<Upload> {
-    on_worker(move || Upload::read(&archive, file.as_deref()).map_err(refused)).await
+pub(crate) async fn read(archive: PathBuf) -> ApiResult<Upload> {
+    on_worker(move || Upload::read(&archive).map_err(refused)).await
 }
 
 pub(crate) async fn deploy_upload(
@@ -54,17 +53,27 @@ pub(crate) async fn deploy_upload(
     caller: &Caller,
     name: ProjectName,
     mut upload: Upload,
-    pull: bool,
-    dry_run: bool,
+    query: &DeployProjectQuery,
 ) -> ApiResult<Applied<ProjectPlan>> {
     let state = api.cluster.state_to_seal_by().await?;
     caller.check_project_if_any(&state, &name)?;
     check_no_template(&state, &name)?;
-    let mut variables = variables(&api.cluster, &state, &name)?;
-    variables.append(&mut upload.settings.variables);
+    let chosen = choose_file(&state, &name, &mut upload, query)?;
+    let mut options = options::of_project(&api.cluster, &state, &name)?;
+    options.variables = std::mem::take(&mut upload.settings.variables);
+    options.choices = query.choices().map_err(ApiError::invalid)?;
+    options.proposes = query.propose && options.has_level_8 && options::is_new(&state, &name);
+    if !options.has_level_8 && !options.choices.is_empty() {
+        return Err(ApiError::conflict(level::refusal("choosing addresses", level::COMPOSE_ADDRESSES)));
+    }
     let is_of_cli = upload.is_of_cli;
-    let mut wanted = load(&state, sources, upload, Options::new(name, variables)).await?;
-    wanted.pulls = pull;
+    let mut wanted = load(&state, sources, upload, options).await.map_err(|error| chosen.in_error(error))?;
+    if query.named_after_folder {
+        check_same_folder(&state, &wanted.project, query)?;
+    }
+    wanted.pulls = query.pull;
+    wanted.compose.addresses = wanted.project.addresses.clone();
+    (wanted.compose.file, wanted.compose.folder) = (Some(chosen.file.clone()), query.folder.or(wanted.compose.folder));
     if state.project(&wanted.project.name).is_some_and(|project| project.preview_of.is_some()) {
         keep_small(&mut wanted.project);
     }
@@ -72,7 +81,79 @@ pub(crate) async fn deploy_upload(
         true => wanted.local_variables = local_variables(&state, &wanted.project),
         false => check_none_is_lost(&state, &wanted.project)?,
     }
-    deploy::run(api, caller, wanted, dry_run).await
+    let Applied { index, body } = deploy::run(api, caller, wanted, query.dry_run).await?;
+    let ChosenFile { file, others, is_ambiguous } = chosen;
+    Ok(Applied { index, body: ProjectPlan { file: Some(file), other_files: others, is_ambiguous, ..body } })
+}
+
+pub(crate) struct ChosenFile {
+    file: String,
+    /// Empty unless the cluster has chosen.
+    others: Vec<String>,
+    is_ambiguous: bool,
+}
+
+impl ChosenFile {
+    fn in_error(&self, error: ApiError) -> ApiError {
+        match self.others.as_slice() {
+            [] => error,
+            others => error.within(&format!("{} (the other compose files are {})", self.file, others.join(", "))),
+        }
+    }
+}
+
+pub(crate) fn choose_file(
+    state: &State,
+    name: &ProjectName,
+    upload: &mut Upload,
+    query: &DeployProjectQuery,
+) -> ApiResult<ChosenFile> {
+    let only = |file: &str| ChosenFile { file: file.to_owned(), others: Vec::new(), is_ambiguous: false };
+    if upload.is_of_cli {
+        return Ok(only(&upload.settings.file.file_name().unwrap_or_default().to_string_lossy()));
+    }
+    if let Some(file) = &query.file {
+        return upload.choose(file).then(|| only(file)).ok_or_else(|| refused(format!("the upload has no {file}")));
+    }
+    let (found, is_new) = (upload.compose_files(), options::is_new(state, name));
+    if query.if_preferred && !found.is_preferred {
+        return Err(ApiError::not_found("it has no compose file that it is meant to be deployed with"));
+    }
+    let kept = state.project(name).and_then(|known| known.compose.file.as_ref());
+    if let Some(file) = kept.filter(|file| upload.choose(file)) {
+        return Ok(only(file));
+    }
+    let usual = found.usual().filter(|_| !(query.propose && is_new));
+    let best = match query.dry_run {
+        _ if usual.is_some() || !is_new => usual,
+        true => found.files.first(),
+        false => found.best("name one").map_err(refused)?,
+    };
+    let missing = || refused(format!("the upload has no {}", kept.cloned().unwrap_or(compose::FILES.join(" or "))));
+    let file = best.filter(|file| upload.choose(file)).ok_or_else(missing)?;
+    let others = found.files.iter().filter(|other| *other != file).cloned().collect();
+    Ok(ChosenFile { file: file.clone(), others, is_ambiguous: found.is_ambiguous && usual.is_none() })
+}
+
+/// Many repositories keep their compose file in a folder such as `deploy`.
+fn check_same_folder(state: &State, project: &Project, query: &DeployProjectQuery) -> ApiResult<()> {
+    let name = &project.name;
+    let Some(known) = state.project(name).filter(|_| !options::is_new(state, name)) else { return Ok(()) };
+    let is_same = match known.compose.folder {
+        Some(folder) => query.folder == Some(folder),
+        // 1.1 has not recorded its folder.
+        None if !known.compose.fills_variables => {
+            known.services.keys().all(|service| project.services.iter().any(|own| own.name == *service))
+        }
+        None => false,
+    };
+    if is_same {
+        return Ok(());
+    }
+    Err(ApiError::conflict(format!(
+        "the project {name} exists, and was not deployed from this folder. Give this one another name with --app NAME, \
+         or give --app {name} to replace that project's services and use its data"
+    )))
 }
 
 /// Takes out of a preview what is meant for production.
@@ -138,7 +219,7 @@ pub(super) async fn load(
     let apps = first.services.iter().map(|service| &service.app);
     options.is_group = groups::would_be_group(state, &options.name, apps);
     if options.is_group == was_group && first.services.iter().all(|service| service.image.missing.is_none()) {
-        return Ok(Wanted::new(upload, first, was_group));
+        return Ok(Wanted::new(upload, first, &options));
     }
     let mut notes = Vec::new();
     for repository in first.services.iter().filter_map(|service| service.image.missing.clone()) {
@@ -158,7 +239,7 @@ pub(super) async fn load(
     }
     let (upload, mut project) = translate(upload, &options).await?;
     project.notes.extend(notes);
-    Ok(Wanted::new(upload, project, options.is_group))
+    Ok(Wanted::new(upload, project, &options))
 }
 
 async fn translate(upload: Upload, options: &Options) -> ApiResult<(Upload, Project)> {

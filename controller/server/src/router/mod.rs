@@ -93,6 +93,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::SetGitSource => route(endpoint, git_sync::handlers::set_source),
         Endpoint::FindRepositories => route(endpoint, git_sync::connect::find_repositories),
         Endpoint::InspectGit => route(endpoint, git_sync::connect::inspect),
+        Endpoint::InspectGitProject => route(endpoint, git_sync::connect::inspect_project),
         Endpoint::InspectSource => route(endpoint, builds::source::inspect),
         Endpoint::ConnectGit => route(endpoint, git_sync::connect::connect),
         Endpoint::DisconnectGit => route(endpoint, git_sync::connect::disconnect),

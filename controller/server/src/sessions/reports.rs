@@ -191,6 +191,7 @@ mod tests {
             restarts: 1,
             limits_enforced: true,
             waits_for: None,
+            other_ports: 0,
         }
     }
 

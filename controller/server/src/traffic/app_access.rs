@@ -18,8 +18,8 @@ const MAX_LOGIN: usize = 256;
 pub(crate) async fn show(Path(app): Path<AppName>, Snapshot(state): Snapshot) -> ApiResult<Json<Access>> {
     find_app(&state, &app)?;
     let (access, version) = state.edge().access_of(&app);
-    let model::Access { www, members, login, allow_from, .. } = access;
-    Ok(Json(Access { version, www, members, user: login.map(|login| login.user), allow_from }))
+    let model::Access { www, members, login, allow_from, paths, .. } = access;
+    Ok(Json(Access { version, www, members, user: login.map(|login| login.user), allow_from, paths }))
 }
 
 pub(crate) async fn change(
@@ -73,7 +73,7 @@ pub(crate) async fn set_limits(
 pub(crate) fn hashed(given: &str) -> ApiResult<Login> {
     match given.split_once(':') {
         Some((user, password)) if !user.is_empty() && !password.is_empty() && given.len() <= MAX_LOGIN => {
-            Ok(Login { user: user.to_owned(), hash: password::hash(password) })
+            Ok(Login::new(user, password::hash(password)))
         }
         _ => Err(ApiError::invalid(format!(
             "login must be USER:PASSWORD, neither part empty, at most {MAX_LOGIN} bytes"

@@ -44,6 +44,7 @@ pub(crate) async fn domains(
             domain: row.domain.to_string(),
             app: row.app.clone(),
             added_at: row.added_at.0,
+            forwarding: row.forwarding,
             certificate: certificates.get(row.domain.host())?.clone(),
         })
     });

@@ -142,6 +142,7 @@ fn report(spec: &ServoSpec) -> ServoReport {
         restarts: 0,
         limits_enforced: true,
         waits_for: None,
+        other_ports: 0,
     }
 }
 

@@ -202,6 +202,7 @@ async fn what_a_former_session_of_an_agent_commits_late_does_not_stay() {
         restarts: 0,
         limits_enforced: true,
         waits_for: None,
+        other_ports: 0,
     };
     let late = vec![AgentMessage::Hello(fake_agent::hello("h1")), AgentMessage::Servos(vec![report])];
     let session = former_session(late).await;

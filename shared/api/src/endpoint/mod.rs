@@ -318,6 +318,9 @@ generate::endpoints! {
         /// `admin`; otherwise the token must cover all apps of the project.
         DeployProject: POST "/v1/projects/{project}/deploy", DeployApps,
             deploy_project(project: &ProjectName), query DeployProjectQuery, upload Archive => projects::ProjectPlan;
+        /// Says what the compose file of a repository would be deployed as. Nothing is stored.
+        InspectGitProject: POST "/v1/projects/{project}/inspections/git", ProjectAdmin,
+            inspect_git_project(project: &ProjectName), body projects::InspectGitProject => projects::ProjectPlan;
         /// Tries changes of a project on a copy of the cluster's state, with the caller's rights, and stores nothing.
         /// It is for `pontoon project plan`: the body is one line of JSON with the changes, followed by their sources.
         DryRunProject: POST "/v1/inspections/projects/{project}", Any,
@@ -914,6 +917,7 @@ impl Endpoint {
             self,
             UploadSource
                 | Self::InspectGit
+                | Self::InspectGitProject
                 | Self::FindRepositories
                 | Self::InspectSource
                 | Self::ShowRecoveryKit

@@ -26,6 +26,7 @@ pub struct ContainerSection {
     init: Option<bool>,
     pub port: Option<std::num::NonZeroU16>,
     port_variable: Option<bool>,
+    other_ports: BTreeSet<std::num::NonZeroU16>,
     memory_limit: Option<bool>,
     read_only: bool,
     shm_size: Option<String>,
@@ -114,6 +115,7 @@ impl ContainerSection {
             uses_image_volumes: self.image_volumes == Some(true),
             uses_image_health_check: self.image_health_check,
             host: self.host.clone(),
+            other_ports: self.other_ports.iter().map(|port| port.get()).collect(),
         })
     }
 
@@ -123,6 +125,9 @@ impl ContainerSection {
         let lists = [self.extra_hosts.len(), self.cap_drop.len(), self.dns.len(), self.group_add.len()];
         if maps.iter().chain(&lists).chain([&self.host.privileges().count()]).any(|n| *n > MOST) {
             return Err(format!("has a list of more than {MOST}"));
+        }
+        if self.other_ports.len() > ContainerSettings::MOST_OTHER_PORTS.into() {
+            return Err(format!("other_ports may have up to {}", ContainerSettings::MOST_OTHER_PORTS));
         }
         match self.stop_grace.filter(|secs| *secs > LONGEST_STOP_GRACE) {
             None => Ok(()),

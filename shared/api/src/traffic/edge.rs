@@ -74,6 +74,9 @@ pub struct Domain {
     pub app: AppName,
     /// Unix milliseconds.
     pub added_at: u64,
+    /// Set by a compose file.
+    #[serde(default)]
+    pub forwarding: pontoon_model::Forwarding,
     /// The certificate of its host name.
     #[serde(flatten)]
     pub certificate: NamedCertificate,
@@ -141,6 +144,9 @@ pub struct Access {
     /// Only clients at these addresses get in, also at TCP ports; empty: all do.
     #[serde(default)]
     pub allow_from: Vec<pontoon_model::AddressRange>,
+    /// Its compose file routes only these paths to it, so no others are served; empty: all are.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
 }
 
 /// Changes access settings. Absent fields stay as they are, null removes a setting.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{HostAccess, MemoryBytes};
 
+#[crate::wire]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ContainerSettings {
@@ -50,6 +51,18 @@ pub struct ContainerSettings {
     pub uses_image_health_check: bool,
     /// Needs a grant.
     pub host: HostAccess,
+    /// Further HTTP ports, for domains of their own. They are published in this order, at the ports of the host that
+    /// follow the servo's.
+    #[since(8)]
+    pub other_ports: BTreeSet<u16>,
+}
+
+impl ContainerSettings {
+    pub const MOST_OTHER_PORTS: u8 = 8;
+
+    pub fn other_port_count(&self) -> u8 {
+        self.other_ports.len().try_into().unwrap_or(u8::MAX)
+    }
 }
 
 /// When an exit means that a servo has done its job, and is not started again.

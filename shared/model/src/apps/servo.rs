@@ -46,6 +46,9 @@ pub struct Servo {
     /// Of a one-off: the person who has started it, or set its job. It is stopped when they lose their role.
     #[since(6)]
     pub author: Option<Box<crate::accounts::Email>>,
+    /// As in [`ServoReport`].
+    #[since(8)]
+    pub other_ports: u8,
 }
 
 impl Servo {
@@ -196,6 +199,9 @@ pub struct ServoReport {
     pub limits_enforced: bool,
     #[since(5)]
     pub waits_for: Option<WaitsFor>,
+    /// How many of the ports after that of `address` are its own, too.
+    #[since(8)]
+    pub other_ports: u8,
 }
 
 #[cfg(test)]

@@ -54,6 +54,8 @@ pub struct Project {
     /// As in [`crate::App::second_copies`]. `None` leaves it to the cluster.
     #[since(8)]
     pub second_copies: Option<bool>,
+    #[since(8)]
+    pub compose: crate::ComposeSettings,
 }
 
 /// Limits of all apps and databases of a project together.
@@ -95,6 +97,7 @@ impl Project {
             has_name_since: 0,
             is_locked: false,
             second_copies: None,
+            compose: crate::ComposeSettings::default(),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Access settings of an app: redirects between its host names, a login, and what it may take of the cluster.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +26,18 @@ pub struct Access {
     /// If there are any, only clients at these addresses get in, also at TCP ports.
     #[since(6)]
     pub allow_from: Vec<crate::AddressRange>,
+    /// If there are any, only these paths and those below them are served. Its compose file sets them.
+    #[since(8)]
+    pub paths: Vec<String>,
+}
+
+/// What the labels of a compose file say about who gets in. The fields are those of [`Access`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Admission {
+    pub login: Option<Login>,
+    pub allow_from: Vec<crate::AddressRange>,
+    pub paths: Vec<String>,
 }
 
 /// Limits of all servos of an app together, without those that a deployment replaces.
@@ -47,12 +61,27 @@ pub enum Www {
 }
 
 /// A user name with the hash of the password.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {
     /// Must not contain a colon.
     pub user: String,
-    /// In the format of `pontoon_kit::password`.
+    /// In the format of `pontoon_kit::password`, or in one of `pontoon_kit::password::Htpasswd`.
     pub hash: String,
+    /// The hashes of further users, by name.
+    #[since(8)]
+    pub others: BTreeMap<String, String>,
+}
+
+impl Login {
+    pub fn new(user: impl Into<String>, hash: impl Into<String>) -> Self {
+        Self { user: user.into(), hash: hash.into(), others: BTreeMap::new() }
+    }
+
+    /// Each name with its hash.
+    pub fn users(&self) -> impl Iterator<Item = (&String, &String)> {
+        std::iter::once((&self.user, &self.hash)).chain(&self.others)
+    }
 }
 
 /// The access settings of an app that has any.

@@ -156,6 +156,27 @@ pub struct DomainRow {
     pub domain: Domain,
     pub app: AppName,
     pub added_at: Timestamp,
+    #[since(8)]
+    pub forwarding: Forwarding,
+}
+
+/// How the requests for a domain reach its app.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(default)]
+pub struct Forwarding {
+    /// Another port of its servos than the main one.
+    pub port: Option<u16>,
+    /// The domain's path is removed from the beginning of each request's.
+    pub strips_prefix: bool,
+}
+
+impl Forwarding {
+    /// For people; `None` for the default.
+    pub fn shown(&self) -> Option<String> {
+        let port = self.port.map(|port| format!("to port {port}"));
+        let parts = Vec::from_iter(port.into_iter().chain(self.strips_prefix.then(|| "without the prefix".into())));
+        (!parts.is_empty()).then(|| parts.join(", "))
+    }
 }
 
 /// A public DNS service that resolves `ANY.1-2-3-4.sslip.io` to 1.2.3.4.

@@ -27,6 +27,9 @@ pub enum EdgeEntry {
         domain: Domain,
         /// The host name of the route that answers for it.
         route: String,
+        /// As in [`crate::Forwarding`].
+        #[since(8)]
+        strips_prefix: bool,
     },
     /// The traffic settings of an app. Apps without an entry have the defaults.
     App {

@@ -48,6 +48,11 @@ impl Route {
     pub fn name_of_process(app: &AppName, process: &ProcessName) -> String {
         format!("{process}:{app}")
     }
+
+    /// Likewise for one of [`crate::ContainerSettings::other_ports`]. No process type has a colon in its name.
+    pub fn name_of_port(app: &AppName, port: u16) -> String {
+        format!("web:{port}:{app}")
+    }
 }
 
 /// Why a route has no servo. The released format has only [`Route::reason`], which a balancer parses when it loads it.

@@ -12,14 +12,18 @@ pub(super) fn merged(files: Node, own: Values, shared: &Shared) -> anyhow::Resul
     let mut values = own.clone();
     for mut file in files.items() {
         let path = shared.folder.join(file.take_or_self("path").required()?);
-        if shared.tree.find(&path).is_none() && file.take("required").parsed()? == Some(false) {
+        let filled = shared.dialects.env_files.get(&shared.tree.resolve(&path));
+        let is_optional = filled.is_some() || file.take("required").parsed()? == Some(false);
+        if shared.tree.find(&path).is_none() && is_optional {
+            values.extend(filled.cloned().unwrap_or_default());
             continue;
         }
         match file.take("format").text()?.as_deref() {
             None => values = expanded(shared.tree, &path, &shared.variables, values)?,
-            Some("raw") => values.extend(raw(&shared.tree.read(&path)?, &shared.variables)),
+            Some("raw") => values.extend(raw(&shared.tree.read(&path)?, |name| shared.variables.get(name))),
             Some(other) => bail!("{}: the format {other:?} is unknown; remove it, or use raw", file.path),
         }
+        values.extend(filled.cloned().unwrap_or_default());
     }
     values.extend(own);
     Ok(values)
@@ -35,10 +39,10 @@ pub(super) fn expanded(tree: &dyn Tree, path: &Path, known: &Variables, mut valu
 }
 
 /// As for `docker run --env-file`: everything after `=` is the value, and a name alone takes its value from `known`.
-fn raw(text: &str, known: &Variables) -> Values {
+pub(super) fn raw(text: &str, known: impl Fn(&str) -> Option<String>) -> Values {
     let variable = |line: &str| match line.split_once('=') {
         Some((name, value)) => Some((name.to_owned(), value.to_owned())),
-        None => known.get(line).map(|value| (line.to_owned(), value)),
+        None => known(line).map(|value| (line.to_owned(), value)),
     };
     text.lines().map(str::trim_start).filter(|line| !line.starts_with('#')).filter_map(variable).collect()
 }

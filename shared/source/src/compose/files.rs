@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use serde_json::Value;
 
+use super::find::Purpose;
+use super::inline::Inline;
 use super::{FILES, Node, Tree, Values, Variables, env_file, merge, shown, tags};
 
 /// The variables of Docker Compose that list the files of a project.
@@ -31,8 +33,25 @@ pub(super) fn of_project(tree: &dyn Tree, path: &Path, variables: &Variables) ->
             return named;
         }
     }
+    if let Some(base) = base_of(tree, path).filter(|_| !is_usual) {
+        return vec![base, path.to_owned()];
+    }
     let overrides = ["override.yml", "override.yaml"].map(|end| path.with_extension(end));
     [path.to_owned()].into_iter().chain(overrides.into_iter().find(|path| is_usual && tree.is_file(path))).collect()
+}
+
+/// A file such as `docker-compose.dokploy.yml` may only add to the services of another one beside it.
+fn base_of(tree: &dyn Tree, path: &Path) -> Option<PathBuf> {
+    Purpose::of(path.file_name()?.to_str()?)?;
+    let services = |path: &Path| Some(Node::parse_plain(&tree.read(path).ok()?).ok()?.take("services").value);
+    let is_whole = |service: &Value| ["image", "build", "extends"].iter().any(|key| !service[key].is_null());
+    let own = services(path)?;
+    let partial = Vec::from_iter(own.as_object()?.iter().filter(|(_, service)| !is_whole(service)));
+    let for_production = ["docker-compose.prod.yml", "docker-compose.production.yml", "compose.prod.yaml"];
+    let mut others = for_production.iter().chain(&FILES).map(|name| path.with_file_name(name));
+    let completes =
+        |other: &PathBuf| services(other).is_some_and(|all| partial.iter().all(|one| is_whole(&all[one.0])));
+    others.find(|other| !partial.is_empty() && completes(other))
 }
 
 pub(super) struct Reader<'a> {
@@ -40,19 +59,31 @@ pub(super) struct Reader<'a> {
     /// That of the project.
     folder: &'a Path,
     files_read: usize,
+    keeps_variables: bool,
+    pub(super) inline: Inline,
     pub(super) notes: Vec<String>,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(tree: &'a dyn Tree, folder: &'a Path) -> Self {
-        Self { tree, folder, files_read: 0, notes: Vec::new() }
+        Self { tree, folder, files_read: 0, keeps_variables: false, inline: Inline::default(), notes: Vec::new() }
+    }
+
+    /// Only expands those that say which files and services are read.
+    pub(super) fn keeping_variables(self) -> Self {
+        Self { keeps_variables: true, ..self }
     }
 
     pub(super) fn project(&mut self, path: &Path, variables: &Variables) -> anyhow::Result<Node> {
         let all = of_project(self.tree, path, variables);
         let (first, others) = all.split_first().context("it has no file")?;
-        self.notes.extend((first != path).then(|| format!("{} is read, as {LIST} says", shown(first))));
-        self.notes.extend(others.iter().map(|path| format!("{} is merged into it", shown(path))));
+        let is_addition = first != path && variables.peek(LIST).is_none();
+        if is_addition {
+            self.notes.push(format!("it is merged into {}, which has the images of its services", shown(first)));
+        } else {
+            self.notes.extend((first != path).then(|| format!("{} is read, as {LIST} says", shown(first))));
+            self.notes.extend(others.iter().map(|path| format!("{} is merged into it", shown(path))));
+        }
         let folder = self.tree.resolve(first.parent().unwrap_or(self.folder));
         let first = self.whole(first, &folder, variables)?;
         let mut value = self.merged(first, others, &folder, variables)?;
@@ -91,7 +122,18 @@ impl<'a> Reader<'a> {
         self.files_read += 1;
         ensure!(self.files_read <= MOST_FILES, "it needs more than {MOST_FILES} files; do they include each other?");
         let text = self.tree.read(path)?;
-        let mut top = Node::parse(&text, variables)?;
+        let mut top = Node::parse_plain(&text)?;
+        for service in members(&mut top.value, "services").filter(|service| service.is_object()) {
+            self.inline.take_from(service, self.tree, folder);
+            // Coolify's mark for jobs and some workers. Without `restart`, a job that ends well is not restarted here.
+            service.as_object_mut().map(|keys| keys.remove("exclude_from_hc"));
+        }
+        let written = self.keeps_variables.then(|| top.value.clone());
+        // The dialects ask for all required variables at once.
+        top.expand(&variables.lenient())?;
+        if let Some(written) = written {
+            top.value = with_choices_of(written, top.value);
+        }
         tags::mark(&mut top.value, &text)?;
         // An override file may have only comments.
         ensure!(top.value.is_object() || !top.is_set(), "it has no services; list them under `services:`");
@@ -157,6 +199,20 @@ impl<'a> Reader<'a> {
         }
         bail!("it is part of a cycle, or of a chain of more than {MOST_EXTENDED} services")
     }
+}
+
+/// `written`, with the values of `expanded` for the keys that say which files and services are read.
+fn with_choices_of(mut written: Value, mut expanded: Value) -> Value {
+    let replace = |to: &mut Value, from: &mut Value, key: &str| {
+        if let Some((to, from)) = to.get_mut(key).zip(from.get_mut(key)) {
+            *to = from.take();
+        }
+    };
+    replace(&mut written, &mut expanded, "include");
+    for (to, from) in members(&mut written, "services").zip(members(&mut expanded, "services")) {
+        ["extends", "profiles", "env_file"].into_iter().for_each(|key| replace(to, from, key));
+    }
+    written
 }
 
 /// Makes the relative paths of a file begin at `folder`.

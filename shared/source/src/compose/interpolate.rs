@@ -13,8 +13,13 @@ const MAX_TOTAL: usize = 16 * 1024 * 1024;
 
 pub type Values = BTreeMap<String, String>;
 
+#[derive(Clone)]
 pub(crate) struct Variables {
     values: Values,
+    /// A required variable without a value is only noted.
+    is_lenient: bool,
+    /// Those that `?` has found without a value.
+    lacking: Rc<RefCell<BTreeSet<String>>>,
     missing: Rc<RefCell<BTreeSet<String>>>,
     /// Each with whether it had a value.
     used: Rc<RefCell<BTreeMap<String, bool>>>,
@@ -23,18 +28,51 @@ pub(crate) struct Variables {
 
 impl Variables {
     pub(crate) fn new(values: Values) -> Self {
-        Self { values, missing: Rc::default(), used: Rc::default(), total: Rc::default() }
+        let (lacking, missing, used, total) = Default::default();
+        Self { values, is_lenient: false, lacking, missing, used, total }
     }
 
     /// Both count what is missing and expanded together.
     pub(crate) fn with_defaults(&self, mut values: Values) -> Self {
         values.extend(self.values.clone());
-        Self { values, missing: Rc::clone(&self.missing), used: Rc::clone(&self.used), total: Rc::clone(&self.total) }
+        Self { values, ..self.clone() }
+    }
+
+    pub(crate) fn lenient(&self) -> Self {
+        Self { is_lenient: true, ..self.clone() }
+    }
+
+    pub(crate) fn without(&self, name: &str) -> Self {
+        let mut others = self.clone();
+        others.values.remove(name);
+        others
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<String> {
-        *self.used.borrow_mut().entry(name.to_owned()).or_default() |= self.values.contains_key(name);
+        self.note_use(name, self.values.contains_key(name));
         self.values.get(name).cloned()
+    }
+
+    /// Does not count as a use.
+    pub(crate) fn peek(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(String::as_str)
+    }
+
+    pub(crate) fn all(&self) -> Values {
+        self.values.clone()
+    }
+
+    pub(crate) fn note_use(&self, name: &str, has_value: bool) {
+        *self.used.borrow_mut().entry(name.to_owned()).or_default() |= has_value;
+    }
+
+    /// If it was used: whether it had a value.
+    pub(crate) fn was_used(&self, name: &str) -> Option<bool> {
+        self.used.borrow().get(name).copied()
+    }
+
+    pub(crate) fn lacks(&self, name: &str) -> bool {
+        self.lacking.borrow().contains(name)
     }
 
     pub(crate) fn used(&self) -> BTreeMap<String, bool> {
@@ -79,6 +117,10 @@ impl Variables {
             (None | Some('-' | '?'), Some(value)) => Ok(value),
             (Some('-'), None) | (Some('+'), Some(_)) => self.expand(word.as_str(), more),
             (Some('+'), None) => Ok(String::new()),
+            (Some('?'), None) if self.is_lenient => {
+                self.lacking.borrow_mut().insert(name.to_owned());
+                Ok(String::new())
+            }
             (Some('?'), None) => {
                 let why = Some(word.as_str()).filter(|why| !why.is_empty()).map(|why| format!(": {why}"));
                 bail!(
@@ -95,7 +137,7 @@ impl Variables {
     }
 }
 
-fn split_name(text: &str) -> (&str, &str) {
+pub(super) fn split_name(text: &str) -> (&str, &str) {
     let is_part =
         |(at, byte): &(usize, u8)| byte.is_ascii_alphabetic() || *byte == b'_' || (*at > 0 && byte.is_ascii_digit());
     text.split_at(text.bytes().enumerate().take_while(is_part).count())

@@ -4,18 +4,25 @@
 //! Errors are only ever shown to people, so they are `anyhow`'s, whose contexts give the place in the file.
 
 mod container;
+pub(crate) mod dialect;
+mod document;
 mod env_file;
 mod files;
+mod find;
 mod health;
 mod host;
 mod image;
+mod inline;
 mod interpolate;
 mod merge;
 mod mounts;
 mod node;
+mod options;
+mod outline;
 mod pack;
 mod ports;
 mod postgres;
+pub(crate) mod references;
 mod service;
 mod tags;
 #[cfg(test)]
@@ -28,14 +35,19 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use pontoon_api::manifest::Manifest;
-use pontoon_model::{CopySettings, Failover, Link, Privilege, ProjectName, slug};
+use pontoon_api::projects::PlannedValue;
+use pontoon_model::{AddressChoices, CopySettings, Failover, Link, Privilege, ProjectName, slug};
 use serde_json::json;
 
+pub use dialect::{Address, Exposure, HostNames};
 pub use files::{LIST as FILE_LIST, SEPARATOR as FILE_SEPARATOR};
+pub use find::{Found, is_compose_name};
 pub use image::{Repository, is_image_name};
 pub use interpolate::Values;
 pub(crate) use interpolate::{Variables, closing_brace};
 pub(crate) use node::Node;
+pub use options::Options;
+pub(crate) use options::Template;
 pub use postgres::Postgres;
 pub use service::Service;
 pub use tree::{Entry, Kind, Selection, Tree};
@@ -43,25 +55,6 @@ pub use upload::{Settings, Upload};
 
 /// The names that Docker Compose looks for.
 pub const FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
-
-#[derive(Clone)]
-pub struct Options {
-    pub name: ProjectName,
-    /// They come before those of `.env`.
-    pub variables: Values,
-    /// Whether its services share a host, a network and volumes.
-    pub is_group: bool,
-    /// The folder with all that it can mount, if that is not the compose file's.
-    pub root: Option<PathBuf>,
-    /// The services that get an address, with their ports as far as these are known. If it is empty, `ports` says.
-    pub public: BTreeMap<String, Option<u16>>,
-}
-
-impl Options {
-    pub fn new(name: ProjectName, variables: Values) -> Self {
-        Self { name, variables, is_group: true, root: None, public: BTreeMap::new() }
-    }
-}
 
 pub struct Project {
     pub name: ProjectName,
@@ -72,6 +65,13 @@ pub struct Project {
     pub notes: Vec<String>,
     /// The names of the variables that it has asked for, each with whether it had a value.
     pub used_variables: BTreeMap<String, bool>,
+    /// Where the variables without a value get one from.
+    pub values: Vec<PlannedValue>,
+    /// To be kept for later deploys.
+    pub generated: Values,
+    /// Likewise.
+    pub addresses: AddressChoices,
+    inline: inline::Inline,
 }
 
 /// What services may refer to.
@@ -81,6 +81,7 @@ struct Shared<'a> {
     folder: PathBuf,
     root: PathBuf,
     variables: Variables,
+    dialects: &'a dialect::Reading,
     secrets: Node,
     configs: Node,
     /// Services whose end others wait for.
@@ -91,8 +92,8 @@ struct Shared<'a> {
     written: BTreeSet<PathBuf>,
 }
 
-/// The name that Docker Compose would give the project.
-pub fn name_of(tree: &dyn Tree, path: &Path, environment: Values) -> anyhow::Result<ProjectName> {
+/// The name that Docker Compose would give the project, and whether that is only the name of its folder.
+pub fn name_of(tree: &dyn Tree, path: &Path, environment: Values) -> anyhow::Result<(ProjectName, bool)> {
     let folder = folder_of(tree, path)?;
     let (variables, mut name) = (variables_of(tree, &folder, environment)?, None);
     for path in files::of_project(tree, path, &variables) {
@@ -100,10 +101,11 @@ pub fn name_of(tree: &dyn Tree, path: &Path, environment: Values) -> anyhow::Res
     }
     let name = name.map(|name| variables.expand(&name, &Values::new())).transpose()?;
     let name = variables.get("COMPOSE_PROJECT_NAME").or(name);
+    let is_of_folder = name.is_none();
     let name = name.unwrap_or_else(|| folder.file_name().unwrap_or_default().to_string_lossy().into_owned());
     // Systems encode accents in different ways, which would give other apps, with empty volumes.
     ensure!(name.is_ascii(), "the project's name {name:?} is not ASCII; choose another with --app NAME");
-    slug(&name).parse().context("choose a name for the project with --app NAME")
+    Ok((slug(&name).parse().context("choose a name for the project with --app NAME")?, is_of_folder))
 }
 
 fn folder_of(tree: &dyn Tree, path: &Path) -> anyhow::Result<PathBuf> {
@@ -118,26 +120,29 @@ fn variables_of(tree: &dyn Tree, folder: &Path, environment: Values) -> anyhow::
     })
 }
 
-/// `path` is absolute.
+/// `path` is absolute. Before the project is deployed, [`Project::check_values`] must pass.
 pub fn load(tree: &dyn Tree, path: &Path, options: &Options) -> anyhow::Result<Project> {
-    let folder = folder_of(tree, path)?;
-    let named = Values::from([("COMPOSE_PROJECT_NAME".into(), options.name.to_string())]);
-    let variables = variables_of(tree, &folder, options.variables.clone())?.with_defaults(named);
-    let mut reader = files::Reader::new(tree, &folder);
-    let (mut top, mut notes) = (reader.project(path, &variables)?, reader.notes);
-    let mut nodes = top.take("services").entries()?;
-    share_builds(&mut nodes);
-    mounts::copy_volumes_from(&mut nodes)?;
-    let nodes = active(nodes, &variables, &mut notes)?;
-    ensure!(!nodes.is_empty(), "it has no services; list them under `services:`");
-    ensure!(nodes.len() <= Link::MOST, "it has {} services, and the limit is {}; split it", nodes.len(), Link::MOST);
+    let source = document::Source::new(tree, path, options)?;
+    let dialects = dialect::read(&source)?;
+    translate(&source, &dialects).map_err(|error| match outline::check_values(&options.name, &dialects.values) {
+        // The error may only be about what stands in for these.
+        Err(missing) => anyhow!("{missing}\nWithout them: {error:#}"),
+        Ok(()) => error,
+    })
+}
+
+fn translate(source: &document::Source, dialects: &dialect::Reading) -> anyhow::Result<Project> {
+    let (options, folder, variables) = (source.options, source.folder.clone(), source.variables(&dialects.filled)?);
+    let document::Document { mut top, services: nodes, inline, mut notes } = source.read(&variables)?;
     let (secrets, configs, root) =
         (top.take("secrets"), top.take("configs"), options.root.clone().unwrap_or(folder.clone()));
     let awaited = nodes.iter().flat_map(|(_, node)| service::awaited(node)).collect();
     let needed =
         nodes.iter().flat_map(|(_, node)| service::needs(&mut node.clone()).unwrap_or_default().into_keys()).collect();
+    let (overlay, written) = (inline.over(source.tree), BTreeSet::new());
+    let tree = &overlay;
     let mut shared =
-        Shared { tree, options, folder, root, variables, secrets, configs, awaited, needed, written: BTreeSet::new() };
+        Shared { tree, options, folder, root, variables, dialects, secrets, configs, awaited, needed, written };
     shared.written = mounts::written_folders(&nodes, &shared);
     let mut services = translate_all(nodes, &shared, &mut notes)?;
     mounts::check_sharing(&services, options.is_group)?;
@@ -145,16 +150,29 @@ pub fn load(tree: &dyn Tree, path: &Path, options: &Options) -> anyhow::Result<P
     add_container_names(&mut services, options);
     let copies = copy_settings(top.take("x-pontoon"), &services).context("x-pontoon")?;
     notes.extend(mounts::undeclared(&services, &top.value["volumes"]));
-    notes.extend(other_notes(top, &shared.variables)?);
-    let unknown = options.public.keys().filter(|name| services.iter().all(|service| service.name != **name));
-    notes.extend(unknown.map(|name| format!("the template has an address for {name}, but no such service")));
-    if !services.iter().any(Service::is_web) {
+    notes.extend(other_notes(top, &shared)?);
+    notes.extend(dialects.notes.iter().cloned());
+    if !services.iter().any(|service| service.is_web() || service.withheld.is_some()) {
         notes.push("no service gets an address; list an HTTP port under `ports` to give it one".into());
     }
     let mut seen = BTreeSet::new();
     notes.retain(|note| seen.insert(note.clone()));
-    let (name, used_variables) = (options.name.clone(), shared.variables.used());
-    Ok(Project { name, services: ordered(services)?, copies, notes, used_variables })
+    let mut used_variables = shared.variables.used();
+    // A value of ours is none that a later deploy could lack.
+    used_variables.extend(dialects.used.iter().map(|(name, has_value)| (name.clone(), *has_value)));
+    drop(shared);
+    drop(overlay);
+    Ok(Project {
+        name: options.name.clone(),
+        services: ordered(services)?,
+        copies,
+        notes,
+        used_variables,
+        values: dialects.values.clone(),
+        generated: dialects.generated.clone(),
+        addresses: dialects.addresses.clone(),
+        inline,
+    })
 }
 
 /// Reports the errors of all services together.
@@ -168,39 +186,6 @@ fn translate_all(nodes: Vec<(String, Node)>, shared: &Shared, notes: &mut Vec<St
     }
     ensure!(errors.is_empty(), "{}", errors.join("\n"));
     Ok(services)
-}
-
-/// The services without profiles, and those with one of `COMPOSE_PROFILES`.
-fn active(
-    all: Vec<(String, Node)>,
-    variables: &Variables,
-    notes: &mut Vec<String>,
-) -> anyhow::Result<Vec<(String, Node)>> {
-    let (chosen, mut active) = (variables.get("COMPOSE_PROFILES").unwrap_or_default(), Vec::new());
-    let is_chosen = |profile: &String| chosen.split(',').map(str::trim).any(|one| one == profile || one == "*");
-    let mut left_out = Vec::new();
-    for (name, mut node) in all {
-        match node.take("profiles").texts()? {
-            profiles if profiles.is_empty() || profiles.iter().any(is_chosen) => active.push((name, node)),
-            profiles => left_out.push(format!("{name} is left out; set COMPOSE_PROFILES={} to deploy it", profiles[0])),
-        }
-    }
-    ensure!(!active.is_empty() || left_out.is_empty(), "{}", left_out.join("\n"));
-    notes.extend(left_out);
-    Ok(active)
-}
-
-/// A service that names the image of another one gets its build. Otherwise its host would pull that name from a registry.
-fn share_builds(services: &mut [(String, Node)]) {
-    let image = |service: &Node| Some(service.value["image"].as_str()?.trim_end_matches(":latest").to_owned());
-    let built = services.iter().map(|(_, service)| service).filter(|service| !service.value["build"].is_null());
-    let builds: BTreeMap<_, _> =
-        built.filter_map(|service| Some((image(service)?, service.value["build"].clone()))).collect();
-    for (_, service) in services.iter_mut().filter(|(_, service)| service.value["build"].is_null()) {
-        if let Some(build) = image(service).and_then(|name| builds.get(&name)) {
-            service.value["build"] = build.clone();
-        }
-    }
 }
 
 /// `x-pontoon` has `replicas`, `failover` and `snapshots`, as `pontoon.toml` does.
@@ -223,16 +208,23 @@ fn copy_settings(mut node: Node, services: &[Service]) -> anyhow::Result<CopySet
     Ok(CopySettings { replica, snapshots, declines_replica })
 }
 
-fn other_notes(mut top: Node, variables: &Variables) -> anyhow::Result<Vec<String>> {
-    let mut notes: Vec<String> =
-        variables.missing().iter().map(|name| format!("the variable {name} is not set, so it is empty")).collect();
+fn other_notes(mut top: Node, shared: &Shared) -> anyhow::Result<Vec<String>> {
+    let mut missing = shared.variables.missing();
+    missing.retain(|name| shared.dialects.values.iter().all(|value| value.name != *name));
+    let mut notes =
+        Vec::from_iter(missing.iter().map(|name| format!("the variable {name} is not set, so it is empty")));
     for (_, mut volume) in top.take("volumes").entries()? {
         if volume.value["driver"] == "local" {
             volume.take("driver");
         }
         notes.extend(volume.ignored().map(|note| format!("{note}; it is a new volume of this project")));
     }
-    if top.take("networks").is_set() {
+    // Balancers reach a service without the network of a platform's proxy.
+    let is_of_proxy = |(name, network): &(String, Node)| {
+        let name = network.value["name"].as_str().unwrap_or(name);
+        ["dokploy-network", "coolify"].contains(&name)
+    };
+    if !top.take("networks").entries()?.iter().all(is_of_proxy) {
         notes.push("networks are ignored: all services of this file reach each other and the internet".into());
     }
     for key in ["name", "version"] {

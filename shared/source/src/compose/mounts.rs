@@ -1,13 +1,14 @@
 //! `volumes` of a service: volumes, copies of the project's files, and folders of the host.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use pontoon_model::{HostMount, MemoryBytes, VolumeSettings};
 use serde_json::{Value, json};
 
-use super::{Kind, Node, Selection, Service, Shared, merge};
+use super::{Kind, Node, Selection, Service, Shared, merge, upload};
 
 /// Many files mount these only to get the time zone.
 const TIME_ZONE: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
@@ -120,13 +121,18 @@ impl Service {
         if TIME_ZONE.contains(&source.as_str()) {
             return Ok(Some(format!("{source} is ignored; set the variable TZ instead")));
         }
+        // The usual default for a file that the app can do without.
+        if source == "/dev/null" && mount.read_only {
+            return self.add_file(target, &format!("file {target}"), String::new()).map(|()| None);
+        }
         let local = in_project(source, shared);
         if local.is_some() && local == self.image.context {
             return Ok(Some(format!(
                 "{source} is not mounted, because the image is built from it; what the app writes to {target} is not kept"
             )));
         }
-        match local.filter(|local| local.starts_with(&shared.root)) {
+        let is_near = |local: &PathBuf| local.starts_with(&shared.root) || is_beside_project(local, shared);
+        match local.filter(is_near) {
             Some(local) => self.mount_of_project(source, &local, mount, shared),
             None if source.starts_with('/') => {
                 let plain =
@@ -151,8 +157,7 @@ impl Service {
         let (target, entry) = (&mount.target, shared.tree.entry(local));
         let is_written = !mount.read_only
             || shared.written.iter().any(|folder| local.starts_with(folder) || folder.starts_with(local));
-        if entry.as_ref().is_some_and(|entry| entry.kind == Kind::File) || !is_written {
-            let entry = entry.with_context(|| format!("{source} does not exist; create it, or remove the mount"))?;
+        if let Some(entry) = entry.as_ref().filter(|entry| entry.kind == Kind::File || !is_written) {
             self.mount_copy(shared, local, target, mount.read_only)?;
             return Ok((!mount.read_only).then(|| match entry.is_secret {
                 true => format!("{source} is read-only, because it has a password and is kept in memory"),
@@ -160,15 +165,16 @@ impl Service {
             }));
         }
         // Docker would make a folder of it, too, which is never what was meant.
-        let is_missing_file = entry.is_none()
-            && local.extension().is_some_and(|end| end != "d" && Path::new(target).extension() == Some(end));
+        let is_named_like_file =
+            |end: &OsStr| end != "d" && (mount.read_only || Path::new(target).extension() == Some(end));
+        let is_missing_file = entry.is_none() && local.extension().is_some_and(is_named_like_file);
         ensure!(!is_missing_file, "{source} does not exist; create it as a file or a folder, or remove the mount");
         ensure!(
             !VolumeSettings::RESERVED.contains(&target.trim_end_matches('/')),
             "{target} cannot be a volume; add :ro to mount a copy of {source} with each deploy"
         );
         // The same in every checkout of the project.
-        self.add_volume(Some(Path::new(".").join(local.strip_prefix(&shared.root)?)), mount, shared)?;
+        self.add_volume(Some(Path::new(".").join(relative(local, &shared.root))), mount, shared)?;
         if entry.is_none() || shared.tree.below(local, Selection::All)?.is_empty() {
             return Ok(Some(format!("{source} becomes a volume")));
         }
@@ -207,6 +213,33 @@ fn in_project(source: &str, shared: &Shared) -> Option<PathBuf> {
     let is_near =
         !source.starts_with(['/', '~']) && !source.contains(':') || Path::new(source).starts_with(&shared.root);
     is_near.then(|| shared.tree.resolve(&shared.folder.join(source)))
+}
+
+/// Whether a path outside the project's folder can be mounted all the same: one in the same repository, or a missing
+/// one beside that folder, such as Dokploy's `../files`.
+fn is_beside_project(local: &Path, shared: &Shared) -> bool {
+    let is_top =
+        |folder: &&Path| *folder == Path::new(upload::FOLDER) || shared.tree.entry(&folder.join(".git")).is_some();
+    let is_in_repository = shared.root.ancestors().find(is_top).is_some_and(|top| local.starts_with(top));
+    let is_sibling = shared.root.parent().is_some_and(|parent| local.starts_with(parent));
+    is_in_repository || is_sibling && shared.tree.entry(local).is_none()
+}
+
+/// With `..` for each step up.
+fn relative(path: &Path, from: &Path) -> PathBuf {
+    let inside = from.ancestors().enumerate().find_map(|(steps, top)| Some((steps, path.strip_prefix(top).ok()?)));
+    inside.map_or(path.to_owned(), |(steps, rest)| PathBuf::from("../".repeat(steps)).join(rest))
+}
+
+/// Whether a service mounts the folder that it is built from, or its `src`, as for development.
+pub(super) fn mounts_its_context(service: &Node) -> bool {
+    let plain = |path: &str| PathBuf::from_iter(Path::new(path).components().filter(|part| part.as_os_str() != "."));
+    let context =
+        plain(&service.clone().take("build").take_or_self("context").text().ok().flatten().unwrap_or_default());
+    let mounts =
+        service.clone().take("volumes").items().into_iter().filter_map(|mut item| Mount::parse(&mut item).ok());
+    let mut sources = mounts.filter(|mount| mount.is_bind).filter_map(|mount| Some(plain(&mount.source?)));
+    sources.any(|source| source == context || source == context.join("src"))
 }
 
 /// A service of a group that only reads one of these must see what the others write.

@@ -27,10 +27,8 @@ fn is_misread(value: &Value) -> bool {
 }
 
 impl Node {
-    pub(crate) fn parse(text: &str, variables: &Variables) -> anyhow::Result<Self> {
-        let mut top = Self::parse_plain(text)?;
-        expand(&mut top.value, "", variables)?;
-        Ok(top)
+    pub(super) fn expand(&mut self, variables: &Variables) -> anyhow::Result<()> {
+        expand(&mut self.value, &self.path, variables)
     }
 
     /// Leaves variables as they are.

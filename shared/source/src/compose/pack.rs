@@ -9,12 +9,18 @@ use flate2::write::GzEncoder;
 use pontoon_model::Runtime;
 use tar::{Builder, EntryType};
 
-use super::{Kind, Selection, Service, Tree, shown};
+use super::{Kind, Project, Selection, Service, Tree, shown};
 use crate::packed::header;
 
+impl Project {
+    /// Writes a tar.gz for the service at this position. `tree` is what the project was loaded from.
+    pub fn pack(&self, at: usize, tree: &dyn Tree, to: impl Write) -> anyhow::Result<()> {
+        self.services[at].pack(&self.inline.over(tree), to)
+    }
+}
+
 impl Service {
-    /// Writes a tar.gz.
-    pub fn pack(&self, tree: &dyn Tree, to: impl Write) -> anyhow::Result<()> {
+    pub(super) fn pack(&self, tree: &dyn Tree, to: impl Write) -> anyhow::Result<()> {
         let texts = [(Runtime::COMPOSE_DOCKERFILE, &self.image.dockerfile), ("pontoon.toml", &self.manifest)];
         // The commands of a Procfile would replace those of the image.
         let is_replaced = |name: &Path| {

@@ -1,11 +1,11 @@
-//! `ports`: an app has one public TCP port. Other services reach all of its ports anyway.
+//! `ports`: an app has one public TCP port, unless a dialect gives it more. Other services reach all of them anyway.
 
 use anyhow::Context;
 use pontoon_model::{ProcessName, UdpPorts};
 
 use pontoon_model::NOT_HTTP;
 
-use super::{Node, Service, Shared};
+use super::{Exposure, Node, Service, Shared};
 
 /// One item of `ports`.
 struct Port {
@@ -42,20 +42,46 @@ impl Port {
     }
 }
 
+/// Those that can be read. [`Service::add_ports`] reports the others.
+fn items(service: &Node, key: &str) -> impl Iterator<Item = Port> {
+    service.clone().take(key).items().into_iter().filter_map(|item| Port::parse(item).ok()).filter(|port| !port.is_udp)
+}
+
+fn is_http(port: &Port) -> bool {
+    port.inside.0 == port.inside.1 && !NOT_HTTP.contains(&port.inside.0)
+}
+
+/// The first HTTP port that it opens to all.
+pub(super) fn published(service: &Node) -> Option<u16> {
+    items(service, "ports").find(|port| is_http(port) && !port.is_on_one_address).map(|port| port.inside.0)
+}
+
+/// The first HTTP port that it names.
+pub(super) fn http_port(service: &Node) -> Option<u16> {
+    let mut all = items(service, "expose").chain(items(service, "ports"));
+    published(service).or_else(|| all.find(is_http).map(|port| port.inside.0))
+}
+
+/// The first port that it names.
+pub(super) fn listed(service: &Node) -> Option<u16> {
+    items(service, "expose").chain(items(service, "ports")).next().map(|port| port.inside.0)
+}
+
 impl Service {
-    /// Chooses its process type: `web` for its first HTTP port, or else `tcp` if it publishes one.
+    /// Chooses its process type: `web` if it gets an address, or else `tcp` if it publishes a port.
     pub(super) fn add_ports(
         &mut self,
         node: &mut Node,
         shared: &Shared,
         notes: &mut Vec<String>,
     ) -> anyhow::Result<()> {
-        let (ports, public) = (node.take("ports"), &shared.options.public);
-        let (path, mut tcp, mut any) = (ports.path.clone(), Vec::new(), None);
+        let (ports, _) = (node.take("ports"), node.take("expose"));
+        let is_routed = shared.options.template.is_some() && shared.dialects.is_declared;
+        let (path, mut tcp) = (ports.path.clone(), Vec::new());
         for port in ports.items().into_iter().map(Port::parse).collect::<anyhow::Result<Vec<_>>>()? {
             let (text, (first, last)) = (&port.text, port.inside);
-            any = any.or((!port.is_udp).then_some(first));
             match port.outside {
+                _ if port.is_on_one_address && self.exposure.is_some() => {}
                 _ if port.is_on_one_address => notes.push(format!(
                     "{path}: {text} stays private because it is bound to one address; remove that to publish it"
                 )),
@@ -73,19 +99,26 @@ impl Service {
                     notes.push(format!("{path}: {text} is not published, because only single TCP ports can be"))
                 }
                 // In a template this only names the port for a proxy.
-                None if !public.is_empty() => {}
+                None if is_routed => {}
                 _ => tcp.push(first),
             }
         }
-        let exposed = node.take("expose").items().into_iter().find_map(|item| Port::parse(item).ok());
+        if self.withheld.is_some() {
+            return Ok(());
+        }
         let first = tcp.iter().copied().min_by_key(|port| NOT_HTTP.contains(port));
-        let (is_web, port) = match public.get(&self.name).filter(|_| !self.host.network) {
-            Some(port) => (true, port.or(exposed.map(|port| port.inside.0)).or(any)),
-            None => (public.is_empty() && first.is_some_and(|port| !NOT_HTTP.contains(&port)), first),
-        };
-        notes.extend(tcp.iter().filter(|other| Some(**other) != port).map(|other| {
-            format!("{path}: only other services reach port {other}, because an app has one public port")
+        let (is_web, port) = self.exposure.as_ref().map_or((false, first), |exposure| (true, exposure.port));
+        let others = self.exposure.iter().flat_map(Exposure::other_ports).collect::<Vec<_>>();
+        let is_private = |other: &&u16| Some(**other) != port && !others.contains(other);
+        notes.extend(tcp.iter().filter(is_private).map(|other| {
+            format!(
+                "{path}: only other services reach port {other}; --public {}:{other} gives it an address",
+                self.name
+            )
         }));
+        if !others.is_empty() {
+            self.container["other_ports"] = others.into();
+        }
         if is_web {
             self.process = ProcessName::web();
         } else if let Some(port) = port {

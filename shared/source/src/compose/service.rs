@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::health::Health;
 use super::image::Image;
 use super::mounts::Volume;
-use super::{Node, Shared, Values, app_name, container, env_file, host, variable_part};
+use super::{Exposure, Node, Shared, Values, app_name, container, dialect, env_file, host, variable_part};
 
 /// Processes and threads of a service that states no limit. Docker has none, but one service must not use up those of its host.
 const TASKS: i64 = 4096;
@@ -32,6 +32,12 @@ pub struct Service {
     pub needs: BTreeMap<String, Need>,
     pub host: HostAccess,
     pub completion: Completion,
+    /// `None` unless it gets an address.
+    pub exposure: Option<Exposure>,
+    /// Why it gets none, whatever the file says.
+    pub withheld: Option<String>,
+    /// It has none, but seems to serve HTTP.
+    pub(super) may_be_public: bool,
     pub(super) env: Values,
     pub(super) overrides: Overrides,
     /// `[container]` of its manifest.
@@ -105,12 +111,16 @@ impl Service {
             needs: needs(&mut node)?,
             host: HostAccess { network: host::has_host_network(&mut node, notes)?, ..HostAccess::default() },
             completion: Completion::Never,
+            exposure: shared.dialects.exposures.get(name).cloned(),
+            withheld: shared.dialects.withheld.get(name).cloned(),
+            may_be_public: shared.dialects.listeners.contains(name),
             env: Values::new(),
             overrides: Overrides::default(),
             container: json!({ "port_variable": false, "new_privileges": true }),
             files: BTreeMap::new(),
             links: links(&mut node)?,
         };
+        dialect::take_labels(&mut node);
         service.add_ports(&mut node, shared, notes)?;
         service.add_environment(&mut node, shared)?;
         let order = service.add_scale(&mut node, notes)?;
@@ -157,7 +167,10 @@ impl Service {
     }
 
     fn add_environment(&mut self, node: &mut Node, shared: &Shared) -> anyhow::Result<()> {
-        let own = node.take("environment").values(&shared.variables)?;
+        let mut own = node.take("environment").values(&shared.variables)?;
+        for (_, key) in shared.dialects.declarations.iter().filter(|(service, _)| *service == self.name) {
+            own.extend(shared.variables.get(key).map(|address| (key.clone(), address)));
+        }
         for (name, value) in env_file::merged(node.take("env_file"), own, shared)? {
             let is_reserved = name.starts_with("PONTOON_") || name == Overrides::VARIABLE;
             let is_name = !name.is_empty() && !name.contains(|c: char| c == '=' || c.is_control());

@@ -4,9 +4,9 @@ use pontoon_model::{Completion, Condition, Grant};
 
 use super::*;
 
-const FILE: &str = "/home/shop/compose.yaml";
+pub(super) const FILE: &str = "/home/shop/compose.yaml";
 
-fn tree(yaml: impl AsRef<[u8]>, files: &[(&str, &str)]) -> Upload {
+pub(super) fn tree(yaml: impl AsRef<[u8]>, files: &[(&str, &str)]) -> Upload {
     let mut upload = Upload::empty(&std::env::temp_dir()).unwrap();
     for (name, text) in files {
         upload.add(&Path::new(FILE).with_file_name(name), Entry::of(Kind::File), text.as_bytes()).unwrap();
@@ -21,7 +21,8 @@ fn options() -> Options {
 }
 
 fn with_files(yaml: impl AsRef<[u8]>, files: &[(&str, &str)]) -> Result<Project, String> {
-    load(&tree(yaml, files), FILE.as_ref(), &options()).map_err(|error| format!("{error:#}"))
+    let project = load(&tree(yaml, files), FILE.as_ref(), &options());
+    project.and_then(|project| project.check_values().map(|()| project)).map_err(|error| format!("{error:#}"))
 }
 
 /// A file with one service that has these keys.
@@ -275,14 +276,11 @@ fn what_cannot_work_is_refused_with_its_reason() {
         ("volumes: ['./nginx.conf:/etc/nginx.conf']", "./nginx.conf does not exist"),
         ("volumes: ['./app:/app']", "add :ro"),
         ("environment: { A: 12345678901234567890123 }", "put the number in quotes"),
-        ("user: a }\n  b: { image: 'b:${NO}'", "\"b:\" is not the name of an image"),
+        ("user: a }\n  b: { image: 'b:${NO}'", "NO: it is part of an image's name"),
         ("depends_on: [a]", "part of a cycle"),
         ("ports: [http]", "services.a.ports: \"http\" is not a port"),
         ("user: \"a\\nRUN x\"", "must not contain a line break"),
-        (
-            "user: '${NO:?choose one}'",
-            "services.a.user: set the variable NO, in .env, in your shell or with `pontoon project env`: choose one",
-        ),
+        ("user: '${NO:?choose one}'", "NO: choose one\nStore them with `pontoon project env set shop NO=VALUE`"),
         ("user: '${SET/a/b}'", "not a valid substitution"),
         ("network_mode: 'service:b'", "services.a.network_mode"),
         ("extends: a", "services.a.extends: it is part of a cycle"),
@@ -306,7 +304,7 @@ fn what_cannot_work_is_refused_with_its_reason() {
 fn the_name_of_a_project_is_the_same_on_every_system() {
     for (name, expected) in [("My_Shop", Some("my-shop")), ("caf\u{e9}", None), ("cafe\u{301}", None)] {
         let found = name_of(&tree(format!("name: {name}"), &[]), FILE.as_ref(), Values::new()).ok();
-        assert_eq!(found.as_ref().map(ProjectName::as_str), expected);
+        assert_eq!(found.as_ref().map(|(name, _)| name.as_str()), expected);
     }
 }
 

@@ -12,7 +12,7 @@ use pontoon_api::builds::source::{MAX_ENTRIES, MAX_IMAGE_UNPACKED, MAX_TEXT};
 use serde::{Deserialize, Serialize};
 use tar::EntryType;
 
-use super::{Entry, FILES, Kind, Repository, Selection, Tree, Values};
+use super::{Entry, FILES, Found, Kind, Repository, Selection, Tree, Values};
 use crate::ignore_rules::{DOCKER_IGNORE_FILE, IGNORE_FILE, leave_out, rules_of};
 
 /// Where the files of an upload are, unless it says otherwise. No host has this folder, so no mount means it.
@@ -53,8 +53,8 @@ impl Upload {
         Ok(Self { spool: tempfile::tempfile_in(temporary)?, entries, checkouts, settings, is_of_cli: false })
     }
 
-    /// Reads an archive, or a compose file alone. `file` is the compose file in an archive that does not name it.
-    pub fn read(path: &Path, file: Option<&str>) -> anyhow::Result<Self> {
+    /// Reads an archive, or a compose file alone. Unless it is of the CLI, [`Self::choose`] must follow.
+    pub fn read(path: &Path) -> anyhow::Result<Self> {
         let mut upload = Self::empty(path.parent().unwrap_or(path))?;
         let converted = crate::archive::convert(path)?;
         let mut content = BufReader::new(File::open(converted.as_ref().map_or(path, |file| file.path()))?);
@@ -63,21 +63,30 @@ impl Upload {
         } else {
             upload.add(&Path::new(FOLDER).join(FILES[0]), Entry::of(Kind::File), content.take(MAX_TEXT.0 + 1))?;
         }
-        if upload.settings.file.as_os_str().is_empty() {
-            upload.settings.file = upload.find_compose_file(file)?;
-        }
         Ok(upload)
     }
 
-    /// At the top, or in the only folder, as archives of GitHub have one.
-    fn find_compose_file(&self, file: Option<&str>) -> anyhow::Result<PathBuf> {
-        let top = Path::new(FOLDER);
-        let inside: Vec<&PathBuf> = self.entries.keys().filter(|path| path.parent() == Some(top)).collect();
-        let folders = [top].into_iter().chain(inside.first().filter(|_| inside.len() == 1).map(|path| path.as_path()));
-        let names = file.map_or(FILES.to_vec(), |file| vec![file]);
-        let mut paths = folders.flat_map(|folder| names.iter().map(|name| folder.join(name)));
-        let found = paths.find(|path| <dyn Tree>::is_file(self, path));
-        found.with_context(|| format!("the upload has no {}", names.join(" or ")))
+    fn inside<'a>(&'a self, folder: &'a Path) -> impl Iterator<Item = &'a PathBuf> {
+        self.entries.keys().filter(move |path| path.parent() == Some(folder))
+    }
+
+    /// The top, and the only folder there, as archives of GitHub have one.
+    fn tops(&self) -> Vec<PathBuf> {
+        let inside = Vec::from_iter(self.inside(Path::new(FOLDER)).take(2).cloned());
+        let only = inside.first().filter(|only| inside.len() == 1 && !<dyn Tree>::is_file(self, only));
+        [PathBuf::from(FOLDER)].into_iter().chain(only.cloned()).collect()
+    }
+
+    pub fn compose_files(&self) -> Found {
+        let top = self.tops().pop().unwrap_or_default();
+        let files = self.inside(&top).filter(|path| <dyn Tree>::is_file(self, path));
+        Found::among(self, &top, &Vec::from_iter(files.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned()))))
+    }
+
+    /// Makes `file` its compose file, if it has that.
+    pub fn choose(&mut self, file: &str) -> bool {
+        let found = self.tops().into_iter().map(|top| top.join(file)).find(|path| <dyn Tree>::is_file(self, path));
+        found.map(|path| self.settings.file = path).is_some()
     }
 
     /// `tar` is uncompressed.

@@ -7,9 +7,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, ensure};
 use serde_json::Value;
 
-use super::{Rendered, Route, Setting, random, references};
+use super::{Rendered, Setting};
+use crate::compose::dialect::{Route, random};
+use crate::compose::references::references;
 use crate::compose::upload::FOLDER;
-use crate::compose::{Entry, Kind, Node, Tree, Values};
+use crate::compose::{Entry, Kind, Node, Template, Tree, Values};
 use pontoon_kit::dotenv;
 
 /// Of variables that refer to each other.
@@ -36,7 +38,7 @@ pub(super) fn render(compose: &str, settings: &str, setting: &Setting, out: &mut
             filler.out.add_input(&name, false, is_generated, (!is_generated).then_some(default));
         }
     }
-    filler.add_routes()?;
+    let routes = filler.routes()?;
     let env = filler.env(&config["env"])?;
     for (at, mount) in
         items(&config["mounts"]).enumerate().filter(|(_, mount)| mount.as_object().is_some_and(|keys| !keys.is_empty()))
@@ -64,17 +66,17 @@ pub(super) fn render(compose: &str, settings: &str, setting: &Setting, out: &mut
         let is_required = default.text.is_empty() && used.iter().any(|one| one.name == *name && one.is_required());
         out.add_input(name, is_required, default.is_secret, (!default.is_secret).then(|| default.text.clone()));
         // Compose expands the variables in it, but not in what a person has given.
-        let value = setting.values.get(name).map_or(default.text.clone(), |given| given.replace('$', "$$"));
+        let value = setting.options.stored.get(name).map_or(default.text.clone(), |given| given.replace('$', "$$"));
         lines += &format!("{}\n", dotenv::line(name, &value));
     }
     for reference in used {
-        let default = reference.rule.as_ref().filter(|(sign, _)| *sign == '-').map(|(_, word)| word.clone());
+        let default = reference.default().map(str::to_owned);
         out.add_input(&reference.name, reference.is_required(), false, default);
     }
     out.upload.settings.file = top.join("code/docker-compose.yml");
     out.upload.add(&top.join("code/docker-compose.yml"), Entry::of(Kind::File), compose.as_bytes())?;
     out.upload.add(&top.join("code/.env"), Entry { is_secret: true, ..Entry::of(Kind::File) }, lines.as_bytes())?;
-    (out.options.root, out.options.variables) = (Some(top.to_owned()), setting.values.clone());
+    (out.options.root, out.options.template) = (Some(top.to_owned()), Some(Template { routes, ..Template::default() }));
     Ok(())
 }
 
@@ -106,7 +108,7 @@ struct Filler<'a> {
 impl Filler<'_> {
     fn variable(&mut self, name: &str, depth: usize) -> anyhow::Result<Filled> {
         ensure!(depth < MAX_DEPTH, "the variable {name} of its template.toml refers to itself");
-        let filled = match (self.filled.get(name), self.setting.values.get(name)) {
+        let filled = match (self.filled.get(name), self.setting.options.stored.get(name)) {
             (Some(known), _) => return Ok(known.clone()),
             (None, Some(given)) => Filled { text: given.clone(), is_secret: true, has_domain: false },
             (None, None) => self.fill(&self.variables[name].clone(), name, depth + 1)?,
@@ -189,39 +191,39 @@ impl Filler<'_> {
 
     /// The host name of the service whose domain uses a variable; by default that of the first one.
     fn host_of(&self, variable: &str) -> anyhow::Result<String> {
-        let (reference, service) = (format!("${{{variable}}}"), |domain: &Value| text(&domain["serviceName"]));
+        let reference = format!("${{{variable}}}");
         let uses = self.domains.iter().filter(|domain| text(&domain["host"]).contains(&reference));
         let best = uses.min_by_key(|domain| (text(&domain["host"]) != reference, text(&domain["path"]).len() > 1));
-        let Some((first, own)) = self.domains.first().map(|first| (service(first), service(best.unwrap_or(first))))
-        else {
-            return Ok(format!("{}.{}", self.setting.project, self.setting.base_domain));
-        };
-        self.setting.host(&own, own == first)
+        match best.or(self.domains.first()) {
+            Some(domain) => self.own_host(domain),
+            None => Ok(format!("{}.{}", self.setting.options.name, self.setting.options.hosts.base_domain())),
+        }
     }
 
-    fn add_routes(&mut self) -> anyhow::Result<()> {
+    /// The first domain of a service has its main port.
+    fn own_host(&self, domain: &Value) -> anyhow::Result<String> {
+        let service = &domain["serviceName"];
+        let main = self.domains.iter().find(|other| other["serviceName"] == *service);
+        let is_main = main.is_none_or(|main| main["port"] == domain["port"]);
+        let port = text(&domain["port"]).parse().ok().filter(|_| !is_main);
+        self.setting.host(&text(service), port, self.domains[0]["serviceName"] == *service)
+    }
+
+    fn routes(&mut self) -> anyhow::Result<Vec<Route>> {
+        let mut routes = Vec::new();
         for (at, domain) in self.domains.clone().into_iter().enumerate() {
             let (service, host) = (text(&domain["serviceName"]), text(&domain["host"]));
             let filled = self.fill(&host, "", 0)?;
             // Otherwise it is an example, such as `example.com`.
-            let host = if filled.has_domain && host != "${domain}" {
-                filled.text
-            } else {
-                self.setting.host(&service, at == 0)?
-            };
+            let host = if filled.has_domain && host != "${domain}" { filled.text } else { self.own_host(domain)? };
             let port = self.fill(&text(&domain["port"]), &format!("port-{at}"), 0)?.text.parse().ok();
-            let is_shared = self
-                .domains
-                .iter()
-                .any(|other| other["host"] == domain["host"] && other["serviceName"] != domain["serviceName"]);
-            let path = if is_shared { text(&domain["path"]) } else { Default::default() };
-            self.out.notes.extend(
-                (domain["stripPath"] == true)
-                    .then(|| format!("the path {path} is not removed from the requests to {service}")),
-            );
-            self.out.routes.push(Route { service, host, path, port });
+            let differs = |other: &Value| ["serviceName", "port"].iter().any(|key| other[key] != domain[key]);
+            let is_shared = self.domains.iter().any(|other| other["host"] == domain["host"] && differs(other));
+            let strips_prefix = domain["stripPath"] == true;
+            let path = if is_shared || strips_prefix { text(&domain["path"]) } else { String::new() };
+            routes.push(Route { port, strips_prefix, is_final: true, ..Route::new(&service, &host, &path) });
         }
-        Ok(())
+        Ok(routes)
     }
 
     /// `env` is a table, or a list of lines.

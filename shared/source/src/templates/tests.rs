@@ -1,7 +1,7 @@
 use data_encoding::BASE64;
 
 use super::*;
-use crate::compose::{Project, Service};
+use crate::compose::{self, Project, Service};
 
 const COOLIFY: &str = "
 services:
@@ -57,18 +57,15 @@ fn deploy(
     domains: &[(&str, &str)],
 ) -> Result<(Rendered, Project), String> {
     let all = stored.clone().into_iter().chain(values(given)).collect();
-    let setting = Setting {
-        project: &"docs".parse().unwrap(),
-        values: &all,
-        domains: &values(domains),
-        base_domain: "apps.test",
-        url_of: &|host| format!("https://{host}"),
-        temporary: &std::env::temp_dir(),
-    };
+    let hosts = std::sync::Arc::new("apps.test".to_owned());
+    let options = Options { stored: all, hosts, ..Options::new("docs".parse().unwrap(), Values::new()) };
+    let setting = Setting { options: &options, domains: &values(domains), temporary: &std::env::temp_dir() };
     let loading = || {
         let mut rendered = definition.render(&setting)?;
         rendered.complete(&setting, values(given).keys())?;
         let project = compose::load(&rendered.upload, &rendered.upload.settings.file, &rendered.options)?;
+        project.check_values()?;
+        rendered.generated.extend(project.generated.clone());
         anyhow::Ok((rendered, project))
     };
     loading().map_err(|error| format!("{error:#}"))
@@ -91,7 +88,8 @@ fn a_template_of_coolify_gets_its_address_and_one_password_for_all() {
         deploy(&coolify(COOLIFY), &first.generated, &[("MAIL", "x")], &[("", "wiki.example.org")]).unwrap();
     let variables = service(&project, "wiki").variables();
     assert_eq!((&variables["PASSWORD"], &*variables["BASE"]), (password, "https://wiki.example.org"));
-    assert_eq!((again.generated.len(), again.domains["wiki"][0].host()), (0, "wiki.example.org"));
+    let address = &service(&project, "wiki").exposure.as_ref().unwrap().addresses[0];
+    assert_eq!((again.generated.len(), address.domain.host(), address.is_default), (0, "wiki.example.org", false));
 }
 
 #[test]

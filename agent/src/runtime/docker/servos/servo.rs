@@ -63,11 +63,11 @@ impl DockerRuntime {
             if container.state == Some(ContainerSummaryStateEnum::PAUSED) && !self.is_paused_on_purpose(servo) {
                 self.resume_found(servo).await;
             }
-            let port = container
-                .ports
-                .iter()
-                .flatten()
-                .find(|port| port.public_port.is_some() && port.typ != Some(PortSummaryTypeEnum::UDP));
+            let is_tcp = |port: &&PortSummary| port.public_port.is_some() && port.typ != Some(PortSummaryTypeEnum::UDP);
+            let ports = container.ports.iter().flatten().filter(is_tcp);
+            let ports = BTreeMap::from_iter(ports.map(|port| (port.public_port, port)));
+            // Its other ports follow the main one.
+            let (port, other_ports) = (ports.values().next().copied(), ports.len().saturating_sub(1) as u8);
             let inside = port.map_or(INSIDE_PORT, |port| port.private_port);
             let state = match container.state {
                 Some(ContainerSummaryStateEnum::REMOVING) => continue,
@@ -97,7 +97,8 @@ impl DockerRuntime {
             }
             let published = port.and_then(|port| published(port, self.settings.listen_ip));
             if !self.is_gate_closed(servo) {
-                found.push(Found { servo, origin, state, published, probe, limits_enforced: self.limits.memory });
+                let limits_enforced = self.limits.memory;
+                found.push(Found { servo, origin, state, published, other_ports, probe, limits_enforced });
             }
         }
         if **self.endpoints.borrow() != *endpoints {
@@ -294,13 +295,16 @@ impl DockerRuntime {
             _ => FoundState::Running,
         };
         let bindings = container.as_ref().and_then(|container| container.host_config.as_ref()?.port_bindings.as_ref());
-        let inside = bindings.and_then(|ports| ports.keys().find_map(|port| port.strip_suffix("/tcp"))?.parse().ok());
+        let inside = bindings.into_iter().flat_map(HashMap::keys);
+        let inside = inside.filter_map(|port| port.strip_suffix("/tcp")?.parse::<u16>().ok());
+        let inside = inside.min_by_key(|port| launch.spec.container.other_ports.contains(port));
         let networks = container.and_then(|container| container.network_settings?.networks);
         Found {
             servo: launch.spec.id,
             origin: Some(crate::runtime::origin::Origin::of(&launch.spec)),
             state,
             published: launch.port.map(|port| SocketAddr::new(self.settings.listen_ip, port)),
+            other_ports: launch.spec.container.other_port_count(),
             probe: address(networks, inside.unwrap_or(INSIDE_PORT)),
             limits_enforced: self.limits.memory,
         }
@@ -308,11 +312,16 @@ impl DockerRuntime {
 
     fn body(&self, launch: &Launch, image: String, program: Program) -> ContainerCreateBody {
         let spec = &launch.spec;
-        let inside = format!("{}/tcp", program.port);
-        let bindings = launch.port.map(|port| {
-            let binding =
-                PortBinding { host_ip: Some(self.settings.listen_ip.to_string()), host_port: Some(port.to_string()) };
-            HashMap::from([(inside.clone(), Some(vec![binding]))])
+        let inside = std::iter::once(&program.port).chain(&spec.container.other_ports);
+        let inside = Vec::from_iter(inside.map(|port| format!("{port}/tcp")));
+        let bindings = launch.port.map(|first| {
+            let mut bindings = HashMap::<_, Option<Vec<_>>>::new();
+            for (inside, port) in inside.iter().zip(first..=u16::MAX) {
+                let (host_ip, host_port) = (Some(self.settings.listen_ip.to_string()), Some(port.to_string()));
+                let all = bindings.entry(inside.clone()).or_default().get_or_insert_default();
+                all.push(PortBinding { host_ip, host_port });
+            }
+            bindings
         });
         let limits = with_options(limits(spec.size, self.limits), &spec.container);
         let labels = labels::of_servo(&self.settings, spec);
@@ -336,7 +345,7 @@ impl DockerRuntime {
             entrypoint: Some(vec![INIT_INSIDE.into()]),
             cmd: Some([grace, lease_option(spec), init_options(container, program.own_image), program.words].concat()),
             labels: Some(labels),
-            exposed_ports: launch.port.map(|_| vec![inside]),
+            exposed_ports: launch.port.map(|_| inside),
             open_stdin: Some(container.keeps_stdin_open),
             stop_signal: spec.stop_signal.clone(),
             stop_timeout: Some(spec.grace.as_secs() as i64),

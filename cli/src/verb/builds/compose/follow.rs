@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use pontoon_api::projects::{ProjectDeploy, ProjectPlan, Step};
 use pontoon_api::query::OutputQuery;
-use pontoon_api::states::{BuildState, ProjectDeployState, StepState};
+use pontoon_api::states::{BuildState, ProjectDeployState, StepState, ValueSource};
 use pontoon_api::{LogLine, call};
 use pontoon_model::{BuildId, ProjectName};
 
@@ -27,6 +27,7 @@ pub(crate) fn print_changes(plan: &ProjectPlan) {
             changes => format!("{}: {}", service.name, changes.join("; ")),
         });
     }
+    super::plan::show(plan);
 }
 
 /// Prints the apps once the deploy has succeeded, and returns its id.
@@ -45,6 +46,9 @@ pub(crate) async fn to_its_end(session: &Session, plan: &ProjectPlan) -> anyhow:
         [service.name.clone(), app.name.to_string(), or_none(app.live), or_none(service.url.as_ref())]
     });
     output::print(session.format, &apps, |_| table(["SERVICE", "APP", "LIVE", "URL"], rows))?;
+    if plan.template_digest.is_none() && plan.values.iter().any(|value| value.source == ValueSource::Generated) {
+        output::note(&format!("`pontoon project env list {name} --show` prints the generated values"));
+    }
     let names = Vec::from_iter(plan.services.iter().map(|service| service.app.clone()));
     crate::second_copies::warn_of_only_copies(&session.client, &names).await;
     Ok(id)

@@ -16,6 +16,8 @@ use crate::args::{AppArg, parse_duration};
 use crate::error::Usage;
 use crate::session::{Session, app_of};
 use crate::silent::read_secret;
+use crate::verb::builds::compose::addresses::AddressArgs;
+use crate::verb::builds::compose::plan;
 use crate::verb::builds::deploy::until_live;
 use crate::verb::builds::launch::{self, Consent};
 use crate::wait;
@@ -78,12 +80,14 @@ pub struct ConnectArgs {
     /// Check the repository this often, besides after webhooks [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     poll: Option<Duration>,
-    /// For an app that has never been built: carry out its plan without asking, which may create databases and secrets
+    /// For a new app or project: carry out its plan without asking, which may create databases, secrets and addresses
     #[arg(short, long)]
     yes: bool,
     /// Leave the databases out of that plan
     #[arg(long)]
     no_database: bool,
+    #[command(flatten)]
+    addresses: AddressArgs,
 }
 
 pub(super) fn seconds(time: Duration) -> u32 {
@@ -92,12 +96,17 @@ pub(super) fn seconds(time: Duration) -> u32 {
 
 pub(super) async fn connect(session: &Session, args: ConnectArgs) -> anyhow::Result<()> {
     let (client, app) = (&session.client, app_of(&args.source.app)?);
-    let known = client.send(call::show_git(&app)).await?.connection;
+    let known = match client.send(call::show_git(&app)).await {
+        // Its compose file may make a project of that name.
+        Err(error) if error.is_not_found() && args.repository.is_some() => None,
+        shown => shown?.connection,
+    };
     let url = args.repository.or(known.as_ref().map(|known| known.url.clone()));
     let read = |path: PathBuf| {
         small_file::read(&path, small_file::MOST_PEM).with_context(|| format!("cannot read {}", path.display()))
     };
-    let wanted = ConnectGit {
+    let addresses = args.addresses.choices()?;
+    let mut wanted = ConnectGit {
         url: url.ok_or_else(|| Usage(format!("{app} has no repository yet: give its URL")))?,
         source: GitSource { watch: args.watch, tags: args.tags, wait_for_ci: args.wait_for_ci, ..args.source.source() },
         deploy_key: args.deploy_key.map(read).transpose()?,
@@ -107,6 +116,7 @@ pub(super) async fn connect(session: &Session, args: ConnectArgs) -> anyhow::Res
         poll_seconds: args.poll.map(seconds),
     };
     output::note("checking the repository");
+    plan::for_repository(client, &(&app).into(), &mut wanted, (addresses, args.yes)).await?;
     launch::for_repository(client, &app, &wanted, Consent { yes: args.yes, no_database: args.no_database }).await?;
     let changed = client.send(call::connect_git(&app, &wanted)).await?;
     changed.notes.iter().for_each(|note| output::note(note));

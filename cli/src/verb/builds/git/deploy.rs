@@ -56,7 +56,7 @@ pub(super) fn packed(id: &str) -> anyhow::Result<Packed> {
 
 pub(super) async fn run(session: &Session, app: &AppName, id: &str, packed: Packed) -> anyhow::Result<()> {
     if is_project() {
-        let id = compose::upload(session, &app.into(), packed.file.path(), packed.size, false).await?;
+        let id = compose::upload(session, &app.into(), (packed.file.path(), packed.size), &Default::default()).await?;
         let _ = fs::write(BUNDLE_FILE, Digest::of(&id.to_be_bytes()).to_string());
         return Ok(());
     }

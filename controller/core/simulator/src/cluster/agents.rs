@@ -155,7 +155,8 @@ impl Cluster {
         }
         let (incarnation, address) =
             (agent.incarnation, status.is_up().then(|| ([127, 0, 0, 1], servo.0 as u16).into()));
-        let report = ServoReport { servo, status, address, restarts: 0, limits_enforced: true, waits_for: None };
+        let report =
+            ServoReport { servo, status, address, restarts: 0, limits_enforced: true, waits_for: None, other_ports: 0 };
         self.apply_routine(ReportServos { host: host.clone(), incarnation, reports: vec![report] });
     }
 }

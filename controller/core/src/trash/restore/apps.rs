@@ -2,7 +2,9 @@
 //! their database is up. The release command has run on that data already.
 
 use pontoon_model::git::GitRow;
-use pontoon_model::{App, AppName, Build, Deletion, Deployment, Domain, Layout, LogDrain, PortRow, Release, Webhook};
+use pontoon_model::{
+    App, AppName, Build, Deletion, Deployment, DomainRow, Layout, LogDrain, PortRow, Release, Webhook,
+};
 
 use crate::data::{replication, volumes};
 use crate::observability::commands::{PutLogDrain, PutWebhook};
@@ -70,7 +72,7 @@ impl State {
             notes.extend(outcome.err().map(|why| format!("{name} does not get {what} back: {why}")));
         };
         for row in domains.values().filter(|row| row.app == *name) {
-            note(&row.domain, self.restore_domain(name, &row.domain));
+            note(&row.domain, self.restore_domain(row));
         }
         self.forget_permits_of_former_hosts(name);
         for row in ports.values().filter(|row| row.app == *name) {
@@ -134,9 +136,11 @@ impl State {
         self.git.insert(name.clone(), GitRow { pulls: Default::default(), ..row.clone() }.into());
     }
 
-    fn restore_domain(&mut self, app: &AppName, domain: &Domain) -> Outcome {
+    fn restore_domain(&mut self, DomainRow { app, domain, forwarding, .. }: &DomainRow) -> Outcome {
         rules::domains::check_free(self, app, domain)?;
-        self.add_domain(&AddDomain::new(app.clone(), domain.clone()))
+        let added = self.add_domain(&AddDomain::new(app.clone(), domain.clone()))?;
+        self.set_forwarding(domain, *forwarding);
+        Ok(added)
     }
 
     /// As for a new service, the planner adds the standbys once its server runs.

@@ -58,7 +58,15 @@ pub fn move_app(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
 
 pub fn no_change(project: &ProjectName) -> ChangeProject {
     let (variables, grant, revoke, copies) = Default::default();
-    ChangeProject { project: project.clone(), variables, grant, revoke, copies, lock: None }
+    ChangeProject {
+        project: project.clone(),
+        variables,
+        grant,
+        revoke,
+        copies,
+        lock: None,
+        addresses: Default::default(),
+    }
 }
 
 pub fn share_variable(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
@@ -127,7 +135,18 @@ pub fn deploy_compose(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
         let restarts = service == "web" && cluster.state.feature_level() >= pontoon_core::level::DEPENDENT_RESTARTS;
         let others = file.iter().map(|(other, _)| (*other).to_owned()).filter(|other| restarts && other != service);
         let (aliases, restarts_with) = ([service.into()].into(), others.collect());
-        services.insert(service.to_owned(), ServicePlan { app, aliases, domains: vec![], action, restarts_with });
+        services.insert(
+            service.to_owned(),
+            ServicePlan {
+                app,
+                aliases,
+                domains: vec![],
+                action,
+                restarts_with,
+                admission: Default::default(),
+                forwarding: Default::default(),
+            },
+        );
     }
     let domain = dice.one_in(6).then(|| dice.of(&DOMAINS));
     services.get_mut("web")?.domains.extend(domain.map(name::<Domain>));
@@ -145,6 +164,7 @@ pub fn deploy_compose(cluster: &mut Cluster, dice: &mut Dice) -> Option<()> {
         copies,
         template,
         near,
+        compose: Default::default(),
     };
     cluster.start(what, plan, Some(vec![deploy.into()]));
     if dice.one_in(12) {

@@ -96,10 +96,23 @@ pub(crate) fn wanted(form: &Submitted) -> Answer<ConnectGit> {
 }
 
 pub(crate) async fn connect(form: &Submitted, app: &AppName) -> Answer<Markup> {
+    Ok(notes(app, CONNECTED, &send_connection(form, app, wanted(form)?).await?))
+}
+
+/// `file` is the compose file, from the top of the repository.
+pub(crate) async fn connect_project(form: &Submitted, name: &AppName, file: Option<String>) -> Answer<Markup> {
+    let mut request = wanted(form)?;
+    request.source.manifest = file;
+    let notes = notices(Tone::Neutral, send_connection(form, name, request).await?.notes);
+    Ok(Page::new(Section::Projects, name).result(CONNECTED, notes, &format!("/projects/{name}")))
+}
+
+const CONNECTED: &str = "The repository is connected";
+
+async fn send_connection(form: &Submitted, app: &AppName, request: ConnectGit) -> Answer<GitChanged> {
     let (dashboard, before) = try_join!(form.send(call::show_dashboard()), form.send(call::show_git(app)))?;
     let controller_url = dashboard.map(|one| one.url).or(before.connection.and_then(|one| one.controller_url));
-    let changed = form.send(call::connect_git(app, &ConnectGit { controller_url, ..wanted(form)? })).await?;
-    Ok(notes(app, "The repository is connected", &changed))
+    form.send(call::connect_git(app, &ConnectGit { controller_url, ..request })).await
 }
 
 /// They may have the webhook's secret, and are not stored.

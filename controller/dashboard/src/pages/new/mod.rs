@@ -7,14 +7,14 @@ mod templates;
 use axum::extract::Request;
 use pontoon_api::CreateApp;
 use pontoon_api::git_sync::FindRepositories;
-use pontoon_api::query::InspectQuery;
+use pontoon_api::query::{DeployProjectQuery, InspectQuery};
 use pontoon_model::ProjectName;
 use pontoon_model::accounts::Role;
 
 use super::app::setup::{self, Setup};
 use super::app::{deploy, git, stored_settings, variables};
 use crate::pages::prelude::*;
-use crate::upload::Archive;
+use crate::upload::{self, Archive};
 
 const FROM_REPOSITORY: &str = "New app from a repository";
 
@@ -99,7 +99,7 @@ async fn ask_repository(api: Api) -> Answer<Markup> {
         Field::secret("token", "Access token").required().wide(),
     ]);
     let list = list.dialog_behind("Choose from your repositories", "At GitHub, GitLab, Gitea or Forgejo.");
-    let form = git::with_fields(new_app(&api).await?, None);
+    let form = git::with_fields(new_app(&api).await?, None).more([compose::one_app_field()]);
     Ok(Page::new(Section::Apps, FROM_REPOSITORY)
         .action(list)
         .without_updates()
@@ -114,6 +114,7 @@ async fn choose_repository(form: Submitted) -> Answer<Markup> {
     }
     let names = name_fields_in(&form.api, form.raw("project")).await?;
     let new = git::with_fields(new_app_at("/new/repository", names), None)
+        .more([compose::one_app_field()])
         .returning_to("/new/repository")
         .replacing(Field::one_of("url", "Repository", urls).wide())
         .replacing(Field::secret("token", "Access token").value(wanted.token))
@@ -127,7 +128,7 @@ async fn ask_folder(api: Api) -> Answer<Markup> {
     form_page(
         Section::Apps,
         "New app from a folder",
-        new_app(&api).await?.replacing(name).fields(deploy::upload_fields()),
+        new_app(&api).await?.replacing(name).fields(deploy::upload_fields()).more([compose::one_app_field()]),
     )
 }
 
@@ -169,6 +170,9 @@ async fn create<T>(form: &Submitted, mut setup: Setup, start: impl Future<Output
 
 async fn of_repository(form: Submitted) -> Answer<Markup> {
     let app = free_name(&form).await?;
+    if let Some(connected) = compose::of_repository(&form, &app).await? {
+        return Ok(connected);
+    }
     let setup =
         Setup::agreed(&form, &app, &form.send(call::inspect_git(&commands(&form), &git::wanted(&form)?)).await?)
             .await?;
@@ -188,8 +192,23 @@ async fn of_archive(form: &Submitted, archive: &Archive) -> Answer<Done> {
 
 async fn of_folder(mut form: Submitted, request: Request) -> Answer<Done> {
     visit::require(Endpoint::CreateApp)?;
-    let archive = deploy::uploaded(&mut form, request).await?;
-    of_archive(&form, &archive).await
+    let missing = || Failure::of_field("files", "Choose a folder that has files, or an archive.");
+    let (archive, whole) = upload::source_and_project(&mut form, request).await?.ok_or_else(missing)?;
+    let files = whole.as_ref().or(archive.as_ref().ok().filter(|archive| matches!(archive, Archive::File(_))));
+    if let Some((files, project)) = files.zip(form.optional("name")?).filter(|_| !form.is_on(compose::ONE_APP))
+        && has_compose_file(&form, &project, files).await?
+    {
+        compose::check_new(&form, &project).await?;
+        return compose::deploy_files(&form, &project, Some(files), DeployProjectQuery::default()).await;
+    }
+    of_archive(&form, &archive?).await
+}
+
+/// One that the source is meant to be deployed with. What is wrong with it is reported by its deploy.
+async fn has_compose_file(form: &Submitted, project: &ProjectName, files: &Archive) -> Answer<bool> {
+    let query = DeployProjectQuery { dry_run: true, propose: true, if_preferred: true, ..Default::default() };
+    let plan = form.api.upload(call::deploy_project(project, &query), files.body()?).await;
+    Ok(!matches!(plan.if_allowed(), Ok(None)))
 }
 
 async fn of_image(form: Submitted) -> Answer<Done> {

@@ -7,7 +7,7 @@ use pontoon_api::apps::staged::StagedEnv;
 use pontoon_api::projects::{ChangeProject, CloneProject, Project, ProjectChanged, ProjectNetwork};
 use pontoon_api::query::DestroyProjectQuery;
 use pontoon_model::Destination;
-use pontoon_model::{MemoryBytes, ProjectName, Quota};
+use pontoon_model::{AddressChoices, MemoryBytes, ProjectName, Quota};
 
 use super::{action, page_of};
 use crate::pages::app::settings::{check_name, name_field};
@@ -20,6 +20,7 @@ pub(super) fn routes() -> Routes {
         ("/projects/{project}/variables", post(change_variables)),
         ("/projects/{project}/quota", post(set_quota)),
         ("/projects/{project}/network", post(set_network)),
+        ("/projects/{project}/addresses", post(choose_addresses)),
         ("/projects/{project}/lock", post(lock)),
         ("/projects/{project}/clone", post(clone)),
         ("/projects/{project}/destroy", post(destroy)),
@@ -28,7 +29,7 @@ pub(super) fn routes() -> Routes {
 
 pub(super) async fn draw(
     api: &Api,
-    Project { name, quota, used, services, network, locked, .. }: &Project,
+    Project { name, quota, used, services, network, locked, compose, template, .. }: &Project,
 ) -> Answer<Markup> {
     if *name == ProjectName::of_other_apps() {
         return Ok(html! {});
@@ -87,6 +88,7 @@ pub(super) async fn draw(
             }
             (card("Quota").action(limits.dialog("Empty: no limit. It does not stop what already runs, but apps without a memory limit restart with one.")).show(usage))
         }
+        @if template.is_none() && services.iter().any(|one| one.composed) { (addresses_card(name, &compose.addresses)) }
         (network_card(name, network.as_ref()))
         (card("Lock").show(html! {
             (notices(Tone::Neutral, locked.then_some("It is locked against deletion.")))
@@ -94,6 +96,27 @@ pub(super) async fn draw(
         }))
         (card("Clone or destroy").action(copy.dialog("Copies its members, variables, apps and databases, as for staging.")).action(destroy).show(""))
     })
+}
+
+fn addresses_card(project: &ProjectName, AddressChoices { public, private }: &AddressChoices) -> Markup {
+    let form = action(Endpoint::ChangeProject, project, "addresses", "Choose addresses").fields([
+        Field::text("public", "Give an address to")
+            .example("api, web=shop.example.org, files:9001")
+            .hint("Services, each with or without a port and a host name.")
+            .wide(),
+        Field::text("private", "Give none to").hint("Whatever the compose file says.").wide(),
+    ]);
+    let list = |all: String| or_dash(Some(all).filter(|all| !all.is_empty()));
+    let card = card("Addresses").about("Beyond what its compose file says.");
+    card.action(form.dialog("It takes effect with the next deploy.")).show(html! {
+        dl.facts { (fact("Public", list(joined(public)))) (fact("Private", list(joined(private)))) }
+    })
+}
+
+async fn choose_addresses(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Done> {
+    let addresses = AddressChoices { public: form.words("public")?, private: form.words("private")? };
+    form.send(call::change_project(&project, &ChangeProject { addresses, ..ChangeProject::default() })).await?;
+    done(format!("/projects/{project}"), "Saved for the next deploy")
 }
 
 fn network_card(project: &ProjectName, allowed: Option<&BTreeSet<Destination>>) -> Markup {

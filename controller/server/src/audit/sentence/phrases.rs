@@ -41,6 +41,7 @@ pub(super) fn of(endpoint: Endpoint) -> Option<&'static str> {
         Pull => "request a deploy of {app} from its repository",
         SetGitSource => "change what a push deploys to {app}",
         InspectGit => "inspect a repository for a new app",
+        InspectGitProject => "inspect a repository for the project {project}",
         FindRepositories => "list the repositories of a forge",
         InspectSource => "inspect a source for a new app",
         ConnectGit => "connect {app} to a repository",

@@ -65,7 +65,8 @@ pub(super) fn files_block_a_renewal(scene: &mut Scene) {
 
 fn report(scene: &mut Scene, servo: ServoId, status: ServoStatus, restarts: u32) {
     let Servo { host, address, .. } = Servo::clone(scene.sim.state.servo(servo).unwrap());
-    let reports = vec![ServoReport { servo, status, address, restarts, limits_enforced: true, waits_for: None }];
+    let reports =
+        vec![ServoReport { servo, status, address, restarts, limits_enforced: true, waits_for: None, other_ports: 0 }];
     scene.apply(ReportServos { incarnation: scene.sim.agents[&host].incarnation, host, reports });
 }
 
