@@ -41,6 +41,10 @@ install_gems() {
     fi
     step "Installing gems with bundle install"
     bundle install 2>&1 | indent || fail "Bundler could not install the gems; its message is above"
+    # Since version 4, an installation leaves BUNDLE_BIN empty, and a command such as `puma` would not be found.
+    if ruby -r bundler -e 'exit Bundler::VERSION.to_i >= 4'; then
+        bundle binstubs --all --force 2>&1 | indent || fail "Bundler could not write the gems' commands; see above"
+    fi
     rm -rf vendor/bundle/ruby/*/cache
 }
 
