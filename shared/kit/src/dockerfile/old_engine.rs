@@ -84,8 +84,10 @@ impl Instruction {
                 | ("FROM", "--platform", "BUILDPLATFORM" | "TARGETPLATFORM")
                 | ("RUN", "--network", "default")
                 | ("RUN", "--security", "sandbox") => continue,
+                // Pontoon runs the check at its own intervals.
+                ("HEALTHCHECK", "--start-interval", _) => continue,
                 ("FROM", "--platform", _) | ("ADD" | "COPY", "--chown", _) | ("COPY", "--from", _) => {}
-                ("HEALTHCHECK", _, _) if flag != "--start-interval" => {}
+                ("HEALTHCHECK", _, _) => {}
                 ("ADD" | "COPY", "--chmod", _) if u32::from_str_radix(value, 8).is_ok() => result.needs_buildkit = true,
                 ("RUN", "--mount", _) if is_old_mount(value) => result.needs_buildkit = true,
                 _ => return Err(format!("`{} {whole}`", self.name)),
@@ -143,4 +145,16 @@ fn is_old_mount(mount: &str) -> bool {
         Some(("id", _)) if is_cache => true,
         _ => !option.contains('$'),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_health_check_loses_only_the_flag_that_an_old_engine_refuses() {
+        let file = Dockerfile::parse("FROM a\nHEALTHCHECK --start-interval=2s --retries=3 CMD x").unwrap();
+        let old = file.for_old_engine("heredocs").unwrap();
+        assert_eq!((old.text.as_str(), old.needs_buildkit), ("FROM a\nHEALTHCHECK --retries=3 CMD x\n", false));
+    }
 }
