@@ -79,6 +79,7 @@ open_enums! {
         FileExposed = "file_exposed",
         MissingVariable = "missing_variable",
         MissingModule = "missing_module",
+        PermissionDenied = "permission_denied",
         LocalDatabase = "local_database",
         MissingTable = "missing_table",
         DatabaseUnused = "database_unused",

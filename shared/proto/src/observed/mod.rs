@@ -102,6 +102,10 @@ pub enum Symptom {
     FolderRefused {
         path: String,
     },
+    /// Its user may not open or create this file. The path may be relative.
+    AccessRefused {
+        path: String,
+    },
     /// It sends visitors with HTTP to HTTPS, which is only wrong if it has no such address.
     InsistsOnHttps,
     /// It does not believe that a form comes from its own page.

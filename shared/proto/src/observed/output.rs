@@ -24,6 +24,7 @@ enum Meaning {
     Origin,
     DatabaseFolder,
     Folder,
+    Access,
     RemovedFromNode,
 }
 
@@ -68,6 +69,15 @@ const MESSAGES: &[(Meaning, &str)] = &[
     (Meaning::DatabaseFolder, r"[Uu]nable to open (?:the )?database file|open database because the directory does not"),
     (Meaning::Folder, r"mkdir (/\w[\w./-]*): permission denied"),
     (Meaning::Folder, r"EACCES: permission denied, mkdir '(/\w[\w./-]*)'"),
+    (Meaning::Folder, r"mkdir: can(?:no|')t create directory [^\w./]+(/\w[\w./-]*)[^\w./]+ Permission denied"),
+    (Meaning::Access, r"\[Errno 13\] Permission denied: '([\w./-]+)'"),
+    (Meaning::Access, r"EACCES: permission denied, \w+ '([\w./-]+)'"),
+    (Meaning::Access, r"\b(?:open|mkdir|chmod|remove) ([\w./-]+): permission denied"),
+    (Meaning::Access, r"(?:AccessDeniedException: |Permission denied @ \w+ - )([\w./-]+)"),
+    (Meaning::Access, r"FileNotFoundException: ([\w./-]+) \(Permission denied\)"),
+    (Meaning::Access, r"\w\(([\w./-]+)\): [Ff]ailed to open stream: Permission denied"),
+    (Meaning::Access, r"Access to the path '([\w./-]+)' is denied"),
+    (Meaning::Access, r"can(?:no|')t (?:create|touch|open)(?: regular file)? '?([\w./-]+)'?: Permission denied"),
     (Meaning::RemovedFromNode, r"TypeError: (util\.(?:is[A-Z]\w+|log)|crypto\.create(?:C|Dec)ipher) is not a function"),
     (Meaning::Origin, r"Origin checking failed - https://|HTTP Origin header \(https://\S+ didn't match"),
 ];
@@ -106,6 +116,7 @@ impl Symptom {
             Meaning::LocalMysql => Self::LocalDatabase { port: 3306 },
             Meaning::DatabaseFolder => Self::DatabaseFolderMissing,
             Meaning::Folder => Self::FolderRefused { path: name },
+            Meaning::Access => Self::AccessRefused { path: name },
             Meaning::RemovedFromNode => Self::RemovedFromNode { name },
             Meaning::Origin => Self::OriginRefused,
         })
@@ -147,6 +158,29 @@ mod tests {
         ] {
             assert_eq!(Symptom::in_output(line), Some(expected), "{line}");
         }
+    }
+
+    #[test]
+    fn each_language_names_the_file_that_it_may_not_open() {
+        for line in [
+            "PermissionError: [Errno 13] Permission denied: '/data/a.db'",
+            "Error: EACCES: permission denied, open '/data/a.db'",
+            "panic: open /data/a.db: permission denied",
+            "java.nio.file.AccessDeniedException: /data/a.db",
+            "java.io.FileNotFoundException: /data/a.db (Permission denied)",
+            "Permission denied @ rb_sysopen - /data/a.db (Errno::EACCES)",
+            "PHP Warning:  fopen(/data/a.db): Failed to open stream: Permission denied in /app/a.php",
+            "System.UnauthorizedAccessException: Access to the path '/data/a.db' is denied.",
+            "sh: 1: cannot create /data/a.db: Permission denied",
+            "touch: cannot touch '/data/a.db': Permission denied",
+        ] {
+            assert_eq!(Symptom::in_output(line), Some(Symptom::AccessRefused { path: "/data/a.db".into() }), "{line}");
+        }
+        for (open, close) in [("'", "'"), ("‘", "’")] {
+            let line = format!("mkdir: cannot create directory {open}/data{close}: Permission denied");
+            assert_eq!(Symptom::in_output(&line), Some(Symptom::FolderRefused { path: "/data".into() }), "{line}");
+        }
+        assert_eq!(Symptom::in_output("403 GET /admin: permission denied"), None);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::path::Path;
 
 use pontoon_api::apps::findings::Finding;
 use pontoon_api::states::FindingCode as Code;
@@ -19,6 +20,11 @@ const SERVE_WITH_DJANGO: &str = "Django needs the package whitenoise, a STATIC_R
     `MIDDLEWARE.insert(1, 'whitenoise.middleware.WhiteNoiseMiddleware')` in its settings";
 const USE_OLDER_NODE: &str = "Node.js has removed it. Update the package that calls it. Until then, write \
     `runtime = \"node-20\"` under [build] in pontoon.toml, and deploy again";
+/// The modules that SQLAlchemy loads for a URL that names no driver.
+const DEFAULT_DRIVERS: [&str; 3] = ["psycopg", "psycopg2", "MySQLdb"];
+const NAME_THE_DRIVER: &str = "SQLAlchemy loads it for a database URL that names no driver. If the app has another \
+    driver, let it replace the URL's scheme with one such as postgresql+asyncpg:// or mysql+pymysql://. Otherwise add \
+    the package to its dependencies for production, and deploy again";
 const MOST_LISTED: usize = 4;
 
 pub(super) fn findings(case: &Case<'_>, symptoms: &BTreeSet<Symptom>) -> Vec<Finding> {
@@ -60,6 +66,9 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
             finding(Code::FileExposed, path, format!("every visitor can download {path}"), fix)
         }
         Symptom::LocalDatabase { port } => databases::on_localhost(case, *port)?,
+        Symptom::MissingModule { name } if DEFAULT_DRIVERS.contains(&name.as_str()) && !case.attached.is_empty() => {
+            missing(Code::MissingModule, "module", name, NAME_THE_DRIVER.into())
+        }
         Symptom::MissingModule { name } => {
             let fix = advice!(
                 "If it comes from a package, add that to the app's dependencies for production, and deploy again. If \
@@ -96,7 +105,8 @@ fn describe(case: &Case<'_>, symptom: &Symptom) -> Option<Finding> {
             );
             finding(Code::NoVolume, "", "its output says that it cannot open its SQLite file".into(), fix)
         }
-        Symptom::FolderRefused { path } => refused_folder(case, path),
+        Symptom::FolderRefused { path } if volume_with(case, path).is_none() => refused_folder(case, path),
+        Symptom::FolderRefused { path } | Symptom::AccessRefused { path } => refused_access(case, path),
         Symptom::RemovedFromNode { name } => missing(Code::MissingModule, "function", name, USE_OLDER_NODE.into()),
         Symptom::OtherVersions { volume } => {
             let folder = format!("{volume}/{OTHER_VERSIONS}");
@@ -118,6 +128,27 @@ fn may_have_https(Case { state, app, .. }: &Case<'_>) -> bool {
 fn refused_folder(case: &Case<'_>, path: &str) -> Finding {
     let fix = advice!("Make it a volume, which the app may write to: {}", case.add_volume(Some(path)));
     finding(Code::NoVolume, path, format!("its output says that it may not create the folder {path}"), fix)
+}
+
+/// The path of the volume that has `path`, in the newest release, which may not have gone live.
+fn volume_with<'a>(case: &Case<'a>, path: &str) -> Option<&'a str> {
+    let volumes = case.state.releases(&case.app.name).next_back()?.settings.volumes.values();
+    volumes.map(|volume| volume.path.as_str()).find(|volume| Path::new(path).starts_with(volume))
+}
+
+fn refused_access(case: &Case<'_>, path: &str) -> Finding {
+    let fix = match volume_with(case, path) {
+        Some(volume) => format!(
+            "In the volume at {volume}, it belongs to another user than the one that runs the app. Change its owner \
+             with chown, in an entrypoint that begins as root, or run the app as that user"
+        ),
+        None => format!(
+            "If the app keeps files there, make their folder a volume, which it may write to: {}. Otherwise give the \
+             file to the app's user, in a Dockerfile with `COPY --chown` or `RUN chown`",
+            case.command("settings set volume.NAME=FOLDER")
+        ),
+    };
+    finding(Code::PermissionDenied, path, format!("its output says that it may not open or create {path}"), fix)
 }
 
 fn wrong_address(case: &Case<'_>, port: u16, addresses: &BTreeSet<SocketAddr>) -> Finding {

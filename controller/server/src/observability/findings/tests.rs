@@ -152,3 +152,20 @@ fn a_folder_that_the_app_may_not_create_replaces_the_guess_about_its_database() 
     assert_eq!(scene.ids(), "no_volume:/data");
     assert!(scene.findings()[0].fix.contains("volume.data=/data "), "{:?}", scene.findings());
 }
+
+#[test]
+fn a_file_that_the_app_may_not_open_is_named() {
+    let mut scene = Scene::new();
+    scene.observed.symptoms.extend(Symptom::in_output("PermissionError: [Errno 13] Permission denied: '/data/a.db'"));
+    assert_eq!(scene.ids(), "permission_denied:/data/a.db");
+    assert!(scene.findings()[0].fix.contains("settings set volume."), "{:?}", scene.findings());
+}
+
+#[test]
+fn the_default_driver_of_an_attached_database_may_be_missing_because_the_url_names_none() {
+    for (content, names_scheme) in [(Some(Content::Unknown), true), (None, false)] {
+        let mut scene = Scene { content, ..Scene::new() };
+        scene.observed.symptoms.insert(Symptom::MissingModule { name: "psycopg2".into() });
+        assert_eq!(scene.findings()[0].fix.contains("postgresql+asyncpg://"), names_scheme);
+    }
+}
