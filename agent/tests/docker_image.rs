@@ -111,6 +111,19 @@ async fn a_dockerfile_is_built_and_its_image_runs_as_with_docker_run() {
     assert_eq!(exited(&scene, 3).await.code, 7);
 }
 
+#[tokio::test]
+async fn a_user_may_write_to_a_new_volume_whose_folder_its_image_has_left_to_root() {
+    let Some(scene) = Scene::new("22540-22549").await else { return };
+    let dockerfile = "FROM pontoon/base:bookworm\nRUN mkdir /data && echo seed >/data/old\nUSER 1234\n";
+    let source = scene.controller.put(bundle::source(&[("Dockerfile", dockerfile)]));
+    let bundle = built(&scene, image_build(1, source, "dockerfile")).await;
+    let volume = pontoon_model::VolumeMount { folder: "shop/data".into(), must_exist: false };
+    let spec = ServoSpec { volumes: [("/data".into(), volume)].into(), ..one_off(1, bundle, "cp /data/old /data/new") };
+    scene.controller.assign(vec![spec], vec![]);
+    let exit = exited(&scene, 1).await;
+    assert_eq!(exit.code, 0, "{exit:?}");
+}
+
 const WITH_MOUNTS: &str = r#"
 ARG BASE=pontoon/base:bookworm
 FROM $BASE AS tools

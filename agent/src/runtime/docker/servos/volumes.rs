@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use bollard::models::{
     ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
 };
-use bollard::query_parameters::UploadToContainerOptionsBuilder;
+use bollard::query_parameters::{InspectImageOptions, UploadToContainerOptionsBuilder};
 use pontoon_model::{ServoSpec, VolumeMount};
 
 use super::keeping::blocking;
@@ -165,7 +165,19 @@ impl DockerRuntime {
         if own_image || Path::new(inside).starts_with("/app") {
             self.populate(new.path(), image, inside).await?;
         }
+        // The folder now has the owner and the mode of the image's, which may have been made for root by accident.
+        if own_image && fs::metadata(new.path())?.uid() == 0 && self.runs_as_user(image).await? {
+            fs::set_permissions(new.path(), Permissions::from_mode(0o777))?;
+        }
         new.commit().map(|()| true)
+    }
+
+    /// Whether the image's program begins as another user than root, and so cannot change the owner of a folder.
+    async fn runs_as_user(&self, image: &str) -> io::Result<bool> {
+        let found = self.engine.inspect_image(image, None::<InspectImageOptions>).await;
+        let config = found.map_err(|error| io::Error::other(describe(&error)))?.config;
+        let user = config.and_then(|config| config.user).unwrap_or_default();
+        Ok(!matches!(user.split(':').next(), Some("" | "0" | "root")))
     }
 
     /// Images expect a new volume to have the files and the owner that they have at its path. Docker copies these when it creates a
