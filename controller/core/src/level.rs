@@ -58,6 +58,8 @@ pub const SAFE_DEFAULTS: u32 = 8;
 pub const STREAMS: u32 = 8;
 /// From this level on all data gets a second copy without asking (decision 0080).
 pub const SECOND_COPIES: u32 = 8;
+/// From this level on a release records that its app gets all that its source and variables declare.
+pub const DECLARATIONS: u32 = 8;
 /// Refusals carry their actions, and alerts their app.
 pub const ACTIONS: u32 = 8;
 /// From this level on all data has a copy that is at most an hour old, also without a backup target.

@@ -707,6 +707,13 @@ fn rows_of_second_copies(text: &mut Samples) {
     let mut store = store_settings();
     store.deploy.iter_mut().for_each(|deploy| deploy.settings.declines_replica = true);
     row(text, "ReleaseSettings.declines_replica", &store);
+    let mut store = store_settings();
+    for deploy in store.deploy.iter_mut() {
+        let (variable, scheme) = ("DATABASE_URL".into(), "postgresql+asyncpg".into());
+        deploy.settings.database_variables = [DatabaseVariables::Scheme { variable, is_postgres: true, scheme }].into();
+        deploy.settings.follows_declarations = true;
+    }
+    row(text, "ReleaseSettings.follows_declarations", &store);
     let (project, (services, variables, local_variables, template, near)) = (name("team"), Default::default());
     let copies = CopySettings { declines_replica: true, ..CopySettings::default() };
     let deploy = DeployProject {

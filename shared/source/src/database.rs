@@ -1,15 +1,20 @@
 //! Detects under which variables an app looks for its database.
 
+pub(crate) mod dependencies;
+pub(crate) mod drivers;
+
 use std::collections::BTreeSet;
 
 use pontoon_api::manifest::Manifest;
 use pontoon_model::{DatabaseVariables, Runtime};
 
+use self::drivers::Drivers;
+use crate::history::History;
 use crate::inspect::Inspection;
 use crate::inspect::read_files::GRADLE;
 use crate::languages::{java, ruby};
 
-pub(crate) fn variables(files: &Inspection, manifest: &Manifest) -> BTreeSet<DatabaseVariables> {
+pub(crate) fn variables(files: &Inspection, manifest: &Manifest, history: &History) -> BTreeSet<DatabaseVariables> {
     // A compose file says what its services get, and a database server would take `PGHOST` for its own address.
     if manifest.service.is_some() || files.has_file(Runtime::COMPOSE_DOCKERFILE) {
         return BTreeSet::new();
@@ -20,6 +25,9 @@ pub(crate) fn variables(files: &Inspection, manifest: &Manifest) -> BTreeSet<Dat
     all.extend(files.has_file("artisan").then_some(DatabaseVariables::Laravel));
     all.extend(is_spring.then_some(DatabaseVariables::Spring));
     all.extend(ruby::further_databases(files).into_iter().map(DatabaseVariables::Rails));
+    if !history.ignores_declarations {
+        all.extend(Drivers::of(files).schemes());
+    }
     all
 }
 
@@ -36,7 +44,7 @@ mod tests {
     use crate::inspect::Files;
 
     fn found(files: Files) -> String {
-        format!("{:?}", variables(&Inspection::from_files(files), &Manifest::default()))
+        format!("{:?}", variables(&Inspection::from_files(files), &Manifest::default(), &History::default()))
     }
 
     #[test]
@@ -44,6 +52,37 @@ mod tests {
         assert_eq!(found(&[("artisan", "")]), "{Libpq, Laravel}");
         assert_eq!(found(&[("build.gradle", "id 'org.springframework.boot'")]), "{Libpq, Spring}");
         assert_eq!(found(&[(Runtime::COMPOSE_DOCKERFILE, "FROM postgres")]), "{}");
+    }
+
+    #[test]
+    fn a_url_names_the_driver_where_its_library_needs_that() {
+        let scheme = |files: Files, history: &History| {
+            let all = variables(&Inspection::from_files(files), &Manifest::default(), history);
+            let named = all.into_iter().filter_map(|one| match one {
+                DatabaseVariables::Scheme { variable, scheme, .. } => Some(format!("{variable}={scheme}")),
+                _ => None,
+            });
+            named.collect::<String>()
+        };
+        let python = |packages| ("requirements.txt", packages);
+        let cases: [(Files, &str); 12] = [
+            (&[python("sqlalchemy[asyncio]\nasyncpg\naiosqlite")], "DATABASE_URL=postgresql+asyncpg"),
+            (&[python("sqlmodel\npsycopg[binary]")], "DATABASE_URL=postgresql+psycopg"),
+            (&[python("Flask-SQLAlchemy\nPyMySQL")], "DATABASE_URL=mysql+pymysql"),
+            (&[python("SQLAlchemy>=2\npsycopg2-binary")], "DATABASE_URL=postgresql+psycopg2"),
+            (&[python("SQLAlchemy==2.0.36\npsycopg2-binary")], ""),
+            (&[python("sqlalchemy\nmysqlclient")], ""),
+            (&[python("sqlalchemy\nasyncpg\npsycopg2")], ""),
+            (&[python("asyncpg")], ""),
+            (&[python("sqlalchemy\nasyncpg"), (".env.example", "DATABASE_URL=postgres://a")], ""),
+            (&[python("asyncpg\npsycopg"), (".env.example", "DB=postgresql+asyncpg://a")], "DB=postgresql+asyncpg"),
+            (&[("Gemfile", "gem 'rails'\ngem 'trilogy'")], "DATABASE_URL=trilogy"),
+            (&[("package.json", r#"{"dependencies": {"mysql2": "3"}}"#)], ""),
+        ];
+        for (files, expected) in cases {
+            assert_eq!(scheme(files, &History::default()), expected, "{files:?}");
+            assert_eq!(scheme(files, &History { ignores_declarations: true, ..History::default() }), "");
+        }
     }
 
     #[test]

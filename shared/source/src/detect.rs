@@ -15,9 +15,10 @@ use super::history::History;
 use super::inspect::Inspection;
 use super::note::Note;
 use super::plan::{self, Plan};
-use super::platforms::{self, Import};
+use super::platforms::{self, Import, builders, overlay};
+use crate::data_folders::{self, DataFolders};
 use crate::languages::rules::Rules;
-use crate::languages::{self, java, locks, node, own_image, ruby, versions};
+use crate::languages::{self, java, locks, node, own_image, versions};
 use crate::{database, pitfalls, procfile, steps, stored, web};
 use pontoon_api::apps::schedule::Schedule;
 
@@ -39,6 +40,10 @@ pub struct Detected {
     pub settings: ReleaseSettings,
     /// As [`ReleaseSettings::data_folders`], without those of its image.
     pub data_folders: Option<BTreeSet<String>>,
+    /// What names each of these.
+    data_folders_from: DataFolders,
+    /// The variables for Nixpacks or Railpack that it follows.
+    pub builder_variables: Vec<&'static str>,
     /// Those that its Dockerfile declares, for people. Only the build knows those of the base image.
     pub dockerfile_volumes: Vec<String>,
     /// As [`ReleaseSettings::database_variables`].
@@ -57,24 +62,45 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
         detect(files, &History { stored: StoredSettings::new(), ..history.clone() })?;
     }
     let own = files.text("pontoon.toml").map(Manifest::parse).transpose().map_err(SourceError::Bad)?;
-    let has_settings = own.as_ref().is_some_and(|own| !own.has_only_name());
     let own = own.unwrap_or_default();
-    let import = if has_settings || history.ignores_platform_files { None } else { platforms::import(files, None)? };
-    let Some(Import { files: read, manifest, notes, .. }) = import else {
-        let why = if has_settings { "because there is a pontoon.toml" } else { steps::AS_BEFORE };
-        let note = |file| {
-            Note::warning(format!(
-                "{file} is not read, {why}; `pontoon import --dry-run --from {file}` shows its settings"
-            ))
-        };
-        return with_manifest(files, history, own, None, platforms::found(files).into_iter().map(note).collect());
+    let has_settings = !own.has_only_name();
+    let import = match (history.ignores_platform_files, has_settings) {
+        (false, false) => platforms::import(files, None)?,
+        // The refusal of a file advises to write a pontoon.toml.
+        (false, true) if !history.ignores_declarations => platforms::import(files, None).unwrap_or_default(),
+        _ => None,
     };
-    let read = read.join(" and ");
-    with_manifest(files, history, Manifest { name: own.name, ..manifest }, Some(&read), notes).map_err(|error| {
-        SourceError::Bad(format!(
-            "{error}. The settings come from {read}; to change them, write them to a pontoon.toml with `pontoon import`"
-        ))
-    })
+    match import {
+        Some(Import { files: read, manifest, notes, .. }) if overlay::adds_to_file(&own) => {
+            let read = [&read[..], if has_settings { &["pontoon.toml"] } else { &[] }].concat().join(" and ");
+            let manifest = overlay::laid_over(&own, manifest);
+            with_manifest(files, history, (manifest, &own), Some(&read), notes).map_err(|error| {
+                SourceError::Bad(format!(
+                    "{error}. The settings come from {read}; to change them, write them to a pontoon.toml with \
+                     `pontoon import`"
+                ))
+            })
+        }
+        replaced => {
+            let why = if has_settings { "because there is a pontoon.toml" } else { steps::AS_BEFORE };
+            let note = |file| {
+                Note::warning(format!(
+                    "{file} is not read, {why}; `pontoon import --dry-run --from {file}` shows its settings"
+                ))
+            };
+            let mut manifest = own.clone();
+            if let Some(import) = replaced {
+                overlay::keep_secrets(&mut manifest, import.manifest);
+            }
+            with_manifest(
+                files,
+                history,
+                (manifest, &own),
+                None,
+                platforms::found(files).into_iter().map(note).collect(),
+            )
+        }
+    }
 }
 
 /// The processes of a source.
@@ -90,17 +116,30 @@ struct Processes {
 fn with_manifest(
     files: &Inspection,
     history: &History,
-    mut manifest: Manifest,
+    (mut manifest, own): (Manifest, &Manifest),
     imported: Option<&str>,
     mut notes: Vec<Note>,
 ) -> Result<Detected, SourceError> {
     let last = history.runtime.as_ref();
     let procfile = files.procfile().map(procfile::parse).transpose()?.unwrap_or_default();
-    let origin = if imported.is_some() { SettingOrigin::PlatformFile } else { SettingOrigin::Manifest };
-    let mut effective = stored::merge(files, &history.stored, (&mut manifest, origin), &mut notes)?;
+    let for_builders = builders::App {
+        files,
+        history,
+        // Railway gives its file to the builder as options, which beat variables.
+        stronger: if imported.is_some_and(|read| read.starts_with("railway.")) {
+            manifest.clone()
+        } else {
+            own.clone()
+        },
+        language: languages::detect(files, &manifest, &procfile, last).ok().map(|(rules, _)| rules.language),
+        procfile_has_web: procfile.contains_key(&ProcessName::web()),
+    };
+    let mut followed = builders::follow(for_builders, &mut manifest, &mut notes)?;
+    let mut effective = stored::merge(files, &history.stored, (&mut manifest, own), &mut notes)?;
     stored::add_commands(&mut effective, &manifest, &procfile, SettingOrigin::Procfile);
     let (rules, language_from) = languages::detect(files, &manifest, &procfile, last)?;
-    let (version, wanted) = version(files, history, &manifest, rules, &mut notes)?;
+    let wanted = followed.versions.get(rules.language).cloned().or_else(|| (rules.version)(files));
+    let version = version(files, history, &manifest, (rules.language, wanted.as_ref()), &mut notes)?;
     let builder = builder(files, history, &manifest, &version)?;
     if builder.is_image() && stored::is_stored(&effective, &SettingKey::Build) {
         return Err(SourceError::Bad(
@@ -124,6 +163,7 @@ fn with_manifest(
         commands: &commands,
         is_site,
         default_build,
+        wanted_node: followed.versions.remove("node"),
     };
     let plan = Plan::new(&app, &mut notes)?;
     commands.entry(ProcessName::web()).and_modify(|web| *web = plan.web(web));
@@ -166,22 +206,22 @@ fn with_manifest(
         because.retain(|evidence| *evidence != Evidence::Setting("[processes]"));
         because.push("the setting start".into());
     }
-    let folder = match builder.name() {
-        "dockerfile" => own_image::working_folder(files, &manifest),
-        _ => Some("/app".to_owned()),
-    };
-    let storage = folder.zip(ruby::sqlite_folder(files)).map(|(folder, storage)| format!("{folder}/{storage}"));
+    let keeps_folders = manifest.container.image_volumes != Some(false);
+    let folders = keeps_folders
+        .then(|| data_folders::of(files, &manifest, history, if is_site { "static" } else { rules.language }));
     let of_framework = plan.defaults.iter().flat_map(|defaults| defaults.database).cloned();
     let is_for_mariadb = database::needs_mariadb_scheme(files);
     let of_framework = of_framework.chain(is_for_mariadb.then_some(DatabaseVariables::MariaDbDriver));
     Ok(Detected {
-        data_folders: (manifest.container.image_volumes != Some(false)).then(|| storage.into_iter().collect()),
+        data_folders: folders.as_ref().map(|folders| folders.keys().cloned().collect()),
+        data_folders_from: folders.unwrap_or_default(),
+        builder_variables: followed.names,
         dockerfile_volumes: if builder.name() == "dockerfile" {
             own_image::volumes(files, &manifest)
         } else {
             Vec::new()
         },
-        database_variables: database::variables(files, &manifest).into_iter().chain(of_framework).collect(),
+        database_variables: database::variables(files, &manifest, history).into_iter().chain(of_framework).collect(),
         language,
         builder,
         processes: commands.into_iter().map(|(name, command)| (name, Process { command })).collect(),
@@ -195,21 +235,20 @@ fn with_manifest(
     })
 }
 
-/// With what the source asks for.
 fn version(
     files: &Inspection,
     history: &History,
     manifest: &Manifest,
-    rules: &Rules,
+    (language, wanted): (&'static str, Option<&versions::Wanted>),
     notes: &mut Vec<Note>,
-) -> Result<(Known, Option<versions::Wanted>), SourceError> {
-    let (language, last, wanted) = (rules.language, history.runtime.as_ref(), (rules.version)(files));
+) -> Result<Known, SourceError> {
+    let last = history.runtime.as_ref();
     let mut ranges = locks::of(language, files);
     let mut version = match manifest.build.runtime {
         Some(Chosen::Version(known)) => known,
-        _ => versions::choose_locked(language, wanted.as_ref(), &ranges, last)?,
+        _ => versions::choose_locked(language, wanted, &ranges, last)?,
     };
-    ranges.extend(wanted.clone());
+    ranges.extend(wanted.cloned());
     let is_open = last.is_none() && manifest.build.runtime != Some(Chosen::Version(version));
     if language == "python"
         && is_open
@@ -228,7 +267,7 @@ fn version(
         notes.extend(java::other_version(files, version.version.major));
     }
     notes.extend(history.now.and_then(|now| versions::end_of_life(&version, now)));
-    Ok((version, wanted))
+    Ok(version)
 }
 
 fn builder(
@@ -345,6 +384,16 @@ impl Detected {
         if self.plan.defaults.is_some() {
             let names = Vec::from_iter(self.database_variables.iter().filter_map(DatabaseVariables::names));
             lines.push(format!("an attached database is in: DATABASE_URL, {}", names.join(", ")));
+        }
+        lines.extend(self.database_variables.iter().filter_map(|one| match one {
+            DatabaseVariables::Scheme { variable, scheme, .. } => {
+                Some(format!("the URL of a database in {variable} begins with: {scheme}://"))
+            }
+            _ => None,
+        }));
+        lines.extend(self.data_folders_from.iter().map(|(path, from)| format!("data folder: {path}, by {from}")));
+        if !self.builder_variables.is_empty() {
+            lines.push(format!("follows: {}", self.builder_variables.join(", ")));
         }
         lines
     }

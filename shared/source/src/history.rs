@@ -1,6 +1,6 @@
 //! What an app's earlier releases mean for its next one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::{AppName, MemoryBytes, Runtime, StoredSettings};
 
@@ -22,10 +22,23 @@ pub struct History {
     pub jobs: Vec<String>,
     /// Whether it keeps the behaviour of version 1.0, which had no defaults for frameworks and pruned less.
     pub keeps_former_defaults: bool,
+    /// Whether it keeps the behaviour of version 1.1: see [`pontoon_model::ReleaseSettings::follows_declarations`].
+    pub ignores_declarations: bool,
+    /// Those of its variables that [`History::is_for_builder`], with their values.
+    pub builder_variables: BTreeMap<String, String>,
+    /// The data folders for which its live release has a volume.
+    pub kept_folders: BTreeSet<String>,
     /// That of its `web`, if somebody has scaled that.
     pub memory: Option<MemoryBytes>,
     /// What the largest host and its project's quota allow.
     pub most_memory: Option<MemoryBytes>,
     /// In Unix milliseconds. Without it, no end of life is named.
     pub now: Option<u64>,
+}
+
+impl History {
+    /// Whether a variable is meant for Nixpacks or Railpack.
+    pub fn is_for_builder(name: &str) -> bool {
+        name.starts_with("NIXPACKS_") || name.starts_with("RAILPACK_")
+    }
 }

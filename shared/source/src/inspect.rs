@@ -2,6 +2,7 @@
 
 pub(crate) mod go;
 mod limited;
+pub(crate) mod mentions;
 pub(crate) mod read_files;
 pub(crate) mod saved_image;
 
@@ -18,6 +19,7 @@ use tar::{Archive, Entry, EntryType};
 use super::error::SourceError;
 use super::path::{inside, link_stays_inside};
 use super::secrets::{SEARCHED_BYTES, is_secret, secret_warning};
+use mentions::Mentions;
 use read_files::{ENV_EXAMPLES, WHOLE, is_platform_file, is_read, may_be_build_script};
 
 pub(crate) use limited::excess;
@@ -48,6 +50,7 @@ pub struct Inspection {
     embedded: BTreeSet<String>,
     /// Files that look as if they contained passwords or private keys.
     secrets: BTreeSet<String>,
+    pub(crate) mentions: Mentions,
     kinds: BTreeMap<String, Kind>,
     texts: BTreeMap<String, String>,
     /// Size of all `texts`, in bytes.
@@ -173,6 +176,9 @@ impl Inspection {
             made.add(&parts, Kind::File).unwrap();
             made.files += 1;
             made.note_script(path, text.as_bytes());
+            if mentions::is_searched(path, text.as_bytes()) {
+                made.mentions.search(path, text.as_bytes());
+            }
             made.keep(path, text);
         }
         made
@@ -402,7 +408,8 @@ fn read_text<R: Read>(inspection: &mut Inspection, path: &str, entry: &mut Entry
     if is_secret(path.as_ref(), start) {
         inspection.secrets.insert(path.into());
     }
-    if !is_read(path) && !bytes.starts_with(b"#!") {
+    let is_searched = mentions::is_searched(path, &bytes);
+    if !is_read(path) && !is_searched && !bytes.starts_with(b"#!") {
         return Ok(());
     }
     let most = if path == "composer.lock" { MAX_LOCK } else { MAX_TEXT };
@@ -415,6 +422,9 @@ fn read_text<R: Read>(inspection: &mut Inspection, path: &str, entry: &mut Entry
     }
     entry.take(most.0 - LONGEST_SHEBANG).read_to_end(&mut bytes).map_err(Fault::Unreadable)?;
     inspection.note_script(path, &bytes);
+    if is_searched {
+        inspection.mentions.search(path, &bytes);
+    }
     if is_read(path) {
         inspection.keep(path, &text::decode_lossy(&bytes));
     }

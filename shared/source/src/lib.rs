@@ -8,6 +8,7 @@
 mod archive;
 pub mod commit;
 pub mod compose;
+mod data_folders;
 mod database;
 mod detect;
 mod error;
@@ -17,6 +18,7 @@ pub mod ignore_rules;
 mod inspect;
 mod languages;
 mod misnamed;
+mod mounts;
 mod note;
 pub mod pack;
 mod pack_scope;

@@ -12,9 +12,11 @@ use std::rc::Rc;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use pontoon_api::builds::source::{MAX_ENTRIES, MAX_PACKED, MAX_UNPACKED};
+use pontoon_api::builds::source::{MAX_ENTRIES, MAX_PACKED, MAX_TEXT, MAX_UNPACKED};
 
 use crate::ignore_rules::Scope;
+use crate::inspect::read_files::MOUNTS_FILE;
+use crate::mounts::Mounts;
 use crate::pack_scope::pack_in_scope;
 pub use crate::packed::Packed;
 
@@ -136,12 +138,15 @@ fn pack_once(
     let list::Listed { paths: entries, installed, docker_ignored, docker_rules, warnings } =
         listed.map_err(|source| PackError::Walk { path: folder.to_owned(), source })?;
     check(folder, &entries, limits)?;
+    let [installed, docker_ignored] = [installed, docker_ignored]
+        .map(|paths| Vec::from_iter(paths.iter().map(|path| below(folder, path).to_owned())));
 
     let write = |source| PackError::Write { path: std::env::temp_dir(), source };
     let file = tempfile::Builder::new().prefix("pontoon-source-").suffix(".tar.gz").tempfile().map_err(write)?;
     let written = Rc::new(Cell::new(0));
     let limited = Limited { inner: BufWriter::new(file.as_file()), written: written.clone(), most: limits.packed };
-    let packed = append_all(GzEncoder::new(limited, Compression::default()), folder, origin, &entries, manifest);
+    let gzip = GzEncoder::new(limited, Compression::default());
+    let packed = append_all(gzip, folder, origin, (&entries, &docker_ignored), manifest);
     let size = written.get();
     if size > limits.packed {
         let problem = format!("the archive exceeds the limit of {} bytes", limits.packed);
@@ -150,8 +155,6 @@ fn pack_once(
     let (files, left_out) = packed?;
     let ignored = list::left_out(folder, &entries);
     let secrets = list::secrets(folder, &entries).into_iter().map(Path::to_owned).collect();
-    let [installed, docker_ignored] =
-        [installed, docker_ignored].map(|paths| paths.iter().map(|path| below(folder, path).to_owned()).collect());
     let mut packed = Packed { file, size, files, left_out, installed, ignored, secrets, docker_ignored, warnings };
     if let Some(rules) = &docker_rules {
         packed.warn_about(rules);
@@ -164,7 +167,7 @@ fn append_all<W: Write>(
     gzip: GzEncoder<W>,
     folder: &Path,
     origin: Origin,
-    entries: &[PathBuf],
+    (entries, docker_ignored): (&[PathBuf], &[PathBuf]),
     manifest: Option<&Path>,
 ) -> Result<(Vec<PathBuf>, Vec<PathBuf>), PackError> {
     let mut archive = tar::Builder::new(gzip);
@@ -184,8 +187,14 @@ fn append_all<W: Write>(
             Appended::LeftOut => left_out.push(name.to_owned()),
         }
     }
-    let finished = archive.into_inner().and_then(GzEncoder::finish).and_then(|mut out| out.flush());
-    finished.map_err(|source| PackError::Write { path: std::env::temp_dir(), source })?;
+    let write = |source| PackError::Write { path: std::env::temp_dir(), source };
+    let is_small = |path: &PathBuf| (1..=MAX_TEXT.0).contains(&length(path));
+    let read = |file: &str| fs::read_to_string(Some(folder.join(file)).filter(is_small)?).ok();
+    if let Some(text) = Mounts::stand_in(&files, docker_ignored, read) {
+        let mut header = crate::packed::header(tar::EntryType::Regular, false, text.len() as u64);
+        archive.append_data(&mut header, MOUNTS_FILE, text.as_bytes()).map_err(write)?;
+    }
+    archive.into_inner().and_then(GzEncoder::finish).and_then(|mut out| out.flush()).map_err(write)?;
     Ok((files, left_out))
 }
 

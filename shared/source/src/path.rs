@@ -55,6 +55,11 @@ pub(super) fn normalized(root: &str) -> &str {
     if root == "." { "" } else { root }
 }
 
+/// The same for a path in another platform's file, in which `/` is the top of the source.
+pub(super) fn from_top(path: &str) -> &str {
+    normalized(path.trim_start_matches('/'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

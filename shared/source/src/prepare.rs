@@ -61,8 +61,8 @@ pub fn complete_plan(source: &Path, runtime: &Runtime, env: &mut BTreeMap<String
     }
     let files = inspect_file(source)?;
     let detect_with = |ignores_platform_files| {
-        let (runtime, former) = (Some(runtime.clone()), History { keeps_former_defaults: true, ..History::default() });
-        detect(&files, &History { runtime, ignores_platform_files, ..former })
+        let former = History { keeps_former_defaults: true, ignores_declarations: true, ..History::default() };
+        detect(&files, &History { runtime: Some(runtime.clone()), ignores_platform_files, ..former })
     };
     let reads_platform_files = Runtime::has_own_steps(env);
     let detected = detect_with(!reads_platform_files).or_else(|_| detect_with(reads_platform_files))?;

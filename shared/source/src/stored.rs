@@ -54,19 +54,19 @@ fn takes_settings(files: &Inspection, manifest: &Manifest) -> bool {
     manifest.service.is_none() && !files.has_file(Runtime::COMPOSE_DOCKERFILE)
 }
 
-/// Writes the stored settings into a manifest that comes from `origin`, and returns all values that it has then.
+/// Writes the stored settings into a manifest, and returns all values that it has then. `own` is the part of it that
+/// comes from pontoon.toml.
 pub(crate) fn merge(
     files: &Inspection,
     stored: &StoredSettings,
-    (manifest, origin): (&mut Manifest, SettingOrigin),
+    (manifest, own): (&mut Manifest, &Manifest),
     notes: &mut Vec<Note>,
 ) -> Result<Effective, SourceError> {
-    let (own, mut used) = (declared(manifest), Vec::new());
+    let (own_keys, mut used) = (declared(own), Vec::new());
     let none = StoredSettings::new();
     for (key, value) in if takes_settings(files, manifest) { stored } else { &none } {
-        let has_path = manifest.volumes.all.values().any(|volume| volume.path == *value);
-        let is_declared = own.contains_key(key) || (matches!(key, SettingKey::Volume(_)) && has_path);
-        if is_declared && origin == SettingOrigin::Manifest {
+        let has_path = own.volumes.all.values().any(|volume| volume.path == *value);
+        if own_keys.contains_key(key) || (matches!(key, SettingKey::Volume(_)) && has_path) {
             notes.push(Note::info(format!("the stored setting {key} is not used, because pontoon.toml sets that")));
             continue;
         }
@@ -78,7 +78,8 @@ pub(crate) fn merge(
         manifest.check().map_err(refused)?;
     }
     let with_origin = |(key, value)| {
-        let origin = if used.contains(&&key) { SettingOrigin::Stored } else { origin };
+        let of_source = if own_keys.contains_key(&key) { SettingOrigin::Manifest } else { SettingOrigin::PlatformFile };
+        let origin = if used.contains(&&key) { SettingOrigin::Stored } else { of_source };
         (key, Setting { value, origin })
     };
     Ok(declared(manifest).into_iter().map(with_origin).collect())

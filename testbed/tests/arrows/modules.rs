@@ -95,6 +95,7 @@ const SOURCE: &[&[&str]] = &[
     &["error", "note", "evidence", "history", "path", "xml"],
     // Reading archives, and the files of other tools.
     &["secrets", "procfile", "inspect", "archive", "misnamed", "ignore_rules", "packed", "compose", "templates"],
+    &["mounts"],
     // What languages build on.
     &["languages::migrations", "languages::versions", "languages::locks", "steps", "languages::rules"],
     &["languages::program", "languages::installer", "languages::python_packages", "languages::python_wheels"],
@@ -102,7 +103,7 @@ const SOURCE: &[&[&str]] = &[
     &["languages::site", "languages::own_image", "languages::python", "languages::php", "languages::ruby"],
     &["languages::go", "languages::java", "languages::rust", "languages::dotnet", "languages::node", "languages"],
     // Detection.
-    &["platforms", "database", "stored", "web", "plan", "pitfalls", "detect"],
+    &["platforms", "database", "data_folders", "stored", "web", "plan", "pitfalls", "detect"],
     // What uses its result.
     &["prepare", "proposal", "pack_scope", "pack", "commit"],
 ];

@@ -70,6 +70,7 @@ pub(super) fn run(format: Format, args: &ImportArgs) -> anyhow::Result<()> {
     let read = read.join(" and ");
     output::print(format, &value, |_| match args.dry_run {
         true => text.trim_end().to_owned(),
+        false if platforms::adds_to_file(&imported) => format!("wrote {} from {read}", path.display()),
         false => format!("wrote {} from {read}, which Pontoon no longer reads", path.display()),
     })?;
     if format == Format::Table {

@@ -42,6 +42,9 @@ pub(super) async fn agree(
         args.image.clone().unwrap_or_else(|| format!("{}, detected by {}", detected.label(), detected.because));
     let mut rows = vec![("app".to_owned(), name), ("runtime".to_owned(), runtime)];
     rows.extend(proposal::describe(&plan, app)?);
+    if !detected.builder_variables.is_empty() {
+        rows.push(("follows".to_owned(), listed(&detected.builder_variables)));
+    }
     let standbys = plan.databases.iter().filter(|one| one.kind == ServiceSettings::POSTGRES).count() as u64;
     let project = existing.and_then(|app| app.project.as_ref());
     let cost = second_copies::cost_of_new_app(client, project, standbys).await;
@@ -76,11 +79,13 @@ async fn history(client: &Client, app: &AppName, existing: Option<&App>) -> anyh
         if was_built(client, row).await? {
             return Ok(None);
         }
-        history.variables = match client.send(call::show_env(app)).await {
+        let variables = match client.send(call::show_env(app)).await {
             // A token that may only deploy could not set anything up either.
             Err(error) if error.code() == Some(ErrorCode::Forbidden) => return Ok(None),
-            env => env?.into_keys().collect(),
+            env => env?,
         };
+        history.variables = variables.keys().cloned().collect();
+        history.builder_variables = variables.into_iter().filter(|(name, _)| History::is_for_builder(name)).collect();
         history.memory = row.scale.get(&ProcessName::web()).map(|scale| scale.memory);
     }
     if existing.is_some() {

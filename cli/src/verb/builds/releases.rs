@@ -84,6 +84,7 @@ mod tests {
             reads_platform_files: true,
             rollback_changes: Vec::new(),
             has_framework_defaults: true,
+            follows_declarations: true,
             toolchains: Vec::new(),
             user: None,
         };

@@ -84,6 +84,7 @@ impl<'a> Storage<'a> {
             user: _,
             image_tag: _,
             has_framework_defaults: _,
+            follows_declarations: _,
             toolchains: _,
             built_in: _,
             source: _,

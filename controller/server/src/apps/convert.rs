@@ -293,6 +293,7 @@ pub(crate) fn release(state: &State, app: &App, release: &Release) -> api::Relea
         rollback_changes: rollback_changes.unwrap_or_default(),
         reads_platform_files: release.settings.reads_platform_files,
         has_framework_defaults: release.settings.has_framework_defaults,
+        follows_declarations: release.settings.follows_declarations,
         toolchains: release.settings.toolchains.clone(),
     }
 }

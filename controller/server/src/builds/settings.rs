@@ -96,7 +96,8 @@ async fn plan(
     };
     let source = source.ok_or_else(gone)?.digest;
     api.fetcher.ensure(&source).await.map_err(|_| gone())?;
-    let history = History { stored: state.with_inherited_settings(app, settings), ..history(state, name) };
+    let history =
+        History { stored: state.with_inherited_settings(app, settings), ..history(&api.cluster, state, name)? };
     let wanted = StartBuild { commit, ..StartBuild::of(source) };
     let mut deploy = Builder::of(api).command_with(state, name, &wanted, history).await?;
     if repeated.is_none() {

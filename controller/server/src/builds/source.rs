@@ -12,25 +12,26 @@ use pontoon_api::builds::source::{MAX_IMAGE_PACKED, MAX_PACKED};
 use pontoon_api::observability::usage::UnkeptFiles;
 use pontoon_api::query::{InspectQuery, UploadQuery};
 use pontoon_api::{DownloadSource, ErrorCode, Source};
-use pontoon_core::State;
 use pontoon_core::command::NoteUpload;
+use pontoon_core::{State, level};
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, ProcessName};
-use pontoon_model::{CollectMap, Digest};
+use pontoon_model::{CollectMap, Digest, Secret};
 use pontoon_source::{Detected, History, Inspection, Prepared, proposal};
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
 use super::download::Downloads;
+use crate::apps::env::place;
 use crate::apps::unkept::unkept_files;
 use crate::blobs::{BlobError, Incoming};
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::Key;
 use crate::rest::extract::{Json, Path, Query};
 use crate::rest::params::find_app;
 use crate::rest::worker::on_worker;
+use crate::rest::{Api, Cluster};
 
 /// A client that sends nothing for this long is gone.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,7 +48,8 @@ pub(crate) async fn upload(
 ) -> ApiResult<Json<Source>> {
     let allowed = if query.dry_run { Ok(()) } else { find_app(&api.cluster.feed.snapshot(), &app).map(drop) };
     let (_permit, incoming) = receive(&api, allowed, &headers, body).await?;
-    let source = accept_with(&api, history(&api.cluster.feed.snapshot(), &app), &query, incoming).await?;
+    let source =
+        accept_with(&api, history(&api.cluster, &api.cluster.feed.snapshot(), &app)?, &query, incoming).await?;
     if !query.dry_run {
         api.cluster.propose(Key::none(), NoteUpload { app, source: source.digest }).await?;
     }
@@ -128,7 +130,8 @@ pub(crate) fn permit(api: &Api) -> ApiResult<SemaphorePermit<'_>> {
 
 /// Inspects a received source, and stores it.
 pub(crate) async fn accept(api: &Api, app: &AppName, incoming: Incoming) -> ApiResult<Source> {
-    accept_with(api, history(&api.cluster.feed.snapshot(), app), &UploadQuery::default(), incoming).await
+    let history = history(&api.cluster, &api.cluster.feed.snapshot(), app)?;
+    accept_with(api, history, &UploadQuery::default(), incoming).await
 }
 
 /// Only inspects it.
@@ -142,7 +145,7 @@ pub(crate) async fn for_new_app(
     let mut known = history_of_new_app(&state);
     if let Some(app) = &query.app {
         caller.check_access(&state, app, Role::Developer)?;
-        known = history(&state, app);
+        known = history(&api.cluster, &state, app)?;
     }
     known.stored.extend(query.settings());
     pontoon_model::check_stored_settings(&known.stored).map_err(ApiError::invalid)?;
@@ -220,11 +223,23 @@ pub(crate) fn aborted(why: &str) -> ApiError {
     ApiError::new(ErrorCode::Invalid, format!("the upload was aborted: {why}"))
 }
 
-pub(crate) fn history(state: &State, app: &AppName) -> History {
+pub(crate) fn history(cluster: &Cluster, state: &State, app: &AppName) -> ApiResult<History> {
     let new = history_of_new_app(state);
     let own_size = state.app(app).and_then(|row| row.scale.get(&ProcessName::web()));
     let most = new.most_memory.into_iter().chain(state.memory_quota_of(app)).min();
-    History {
+    let live = state.live_release(app).map(|release| &release.settings);
+    let kept_folders = live.iter().flat_map(|live| {
+        live.data_folders.iter().flatten().filter(|path| live.volumes.values().any(|volume| volume.path == **path))
+    });
+    let for_builder =
+        state.app(app).into_iter().flat_map(|row| &row.env).filter(|(name, _)| History::is_for_builder(name));
+    let open = |(name, value): (&String, &Secret)| {
+        ApiResult::Ok((name.clone(), cluster.sealing.open_one(&place(app, name), value)?))
+    };
+    Ok(History {
+        ignores_declarations: new.ignores_declarations || live.is_some_and(|live| !live.follows_declarations),
+        builder_variables: for_builder.map(open).try_collect_map()?,
+        kept_folders: kept_folders.cloned().collect(),
         keeps_former_defaults: state.live_release(app).is_some_and(|release| !release.settings.has_framework_defaults),
         memory: own_size.map(|scale| scale.size.memory),
         most_memory: most,
@@ -236,13 +251,15 @@ pub(crate) fn history(state: &State, app: &AppName) -> History {
         live_has_web: state.live_release(app).map(|release| release.processes.contains_key(&ProcessName::web())),
         ignores_platform_files: state.live_release(app).is_some_and(|release| !release.settings.reads_platform_files),
         ..new
-    }
+    })
 }
 
 fn history_of_new_app(state: &State) -> History {
     History {
         most_memory: state.hosts_that_belong().map(|host| host.capacity.memory).max(),
         now: Some(pontoon_kit::clock::unix_millis()),
+        // Its release could not record it, and so the next one would differ.
+        ignores_declarations: state.feature_level() < level::DECLARATIONS,
         ..History::default()
     }
 }

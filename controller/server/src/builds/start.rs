@@ -54,7 +54,7 @@ impl Builder {
         let cluster = &self.cluster;
         let state = cluster.feed.snapshot();
         caller.check_change(&state, app)?;
-        let (source, detected) = self.check(&state, app, &wanted, history(&state, app)).await?;
+        let (source, detected) = self.check(&state, app, &wanted, history(cluster, &state, app)?).await?;
         let beside =
             wanted.beside.map(|SetSideRelease { share, servos: count }| command::RunSideRelease { share, count });
         if wanted.preview.is_some() && beside.is_none_or(|beside| beside.share > 0) {
@@ -81,7 +81,7 @@ impl Builder {
 
     /// The command that builds a stored source, for an operation to propose with others. `state` has the app.
     pub(crate) async fn command(&self, state: &State, app: &AppName, source: Digest) -> ApiResult<BuildSource> {
-        self.command_with(state, app, &StartBuild::of(source), history(state, app)).await
+        self.command_with(state, app, &StartBuild::of(source), history(&self.cluster, state, app)?).await
     }
 
     pub(super) async fn command_with(
@@ -110,9 +110,11 @@ impl Builder {
         let source = BlobRef { digest: wanted.source, size };
         let reads_platform_files = !history.ignores_platform_files;
         let has_framework_defaults = !history.keeps_former_defaults;
+        let follows_declarations = !history.ignores_declarations;
         let (files, mut detected) = examine(self.store.path(&source.digest), history).await?;
         detected.settings.reads_platform_files = reads_platform_files;
         detected.settings.has_framework_defaults = has_framework_defaults;
+        detected.settings.follows_declarations = follows_declarations;
         add_wishes(&mut detected, wanted)?;
         // Below this level nothing is compared.
         detected.settings.is_forced = wanted.force && state.feature_level() >= level::SAFE_DEFAULTS;

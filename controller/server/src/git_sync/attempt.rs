@@ -144,7 +144,7 @@ impl Checkout {
     ) -> ApiResult<Source> {
         let (api, packed) = (&self.sync.api, self.pack(commit, files, trusted).await?);
         let incoming = api.store.copy(packed.file.path(), MAX_PACKED).await?;
-        let history = source::history(&api.cluster.feed.snapshot(), app);
+        let history = source::history(&api.cluster, &api.cluster.feed.snapshot(), app)?;
         let mut source = source::accept_with(api, history, query, incoming).await?;
         source.notes.extend(packed.docker_note(&source.runtime).into_iter().chain(packed.warnings));
         Ok(source)

@@ -103,3 +103,20 @@ async fn an_app_that_was_created_empty_gets_a_plan_for_what_it_lacks_until_it_is
     api.ok(TOKEN, call::start_build(&shop, &from_json(json!({"source": plain.digest})))).await;
     assert!(upload("?plan=true").await.proposal.is_none());
 }
+
+#[tokio::test]
+async fn a_variable_for_nixpacks_decides_what_an_upload_and_its_build_start() {
+    let (api, shop) = (cluster().await, parsed("shop"));
+    let variables = json!({"NIXPACKS_PHP_ROOT_DIR": "/app/site", "NIXPACKS_PKGS": "cowsay"});
+    api.ok(TOKEN, request(json!({"create": true, "databases": [], "variables": variables}))).await;
+    let post = Request::post("/v1/apps/shop/source").header("authorization", format!("Bearer {TOKEN}"));
+    let post = post.body(archive(&[("index.php", ""), ("site/index.php", "")]).into());
+    let source: Source = serde_json::from_slice(&api.send(post.unwrap()).await.1).unwrap();
+    assert!(source.notes.concat().contains("not followed: NIXPACKS_PKGS"), "{:?}", source.notes);
+
+    api.ok(TOKEN, call::start_build(&shop, &from_json(json!({"source": source.digest})))).await;
+    let state = api.state();
+    let build = state.newest_build(&shop).unwrap();
+    assert_eq!(build.processes[&pontoon_model::ProcessName::web()].command, "/pontoon/serve-php site");
+    assert!(build.settings.follows_declarations);
+}

@@ -112,6 +112,10 @@ pub struct Release {
     /// Whether the app gets the defaults of its framework. One that version 1.0 or earlier has deployed does not.
     #[serde(default)]
     pub has_framework_defaults: bool,
+    /// Whether the app's builds follow `engines.npm` and the variables of Nixpacks and Railpack, and its database's URL
+    /// names its driver. Not so for one that version 1.1 or earlier has deployed.
+    #[serde(default)]
+    pub follows_declarations: bool,
     /// What it was built with, as in `Node.js 24.16.0 from node:24-slim`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub toolchains: Vec<String>,

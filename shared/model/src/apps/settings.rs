@@ -191,6 +191,10 @@ pub struct ReleaseSettings {
     /// Set with `[volumes] replicas = 1`.
     #[since(8)]
     pub declines_replica: bool,
+    /// Not set for apps that version 1.1 has deployed. It has left some of what an app declares without effect, such as
+    /// the variables of Nixpacks, and following that could change what these do.
+    #[since(8)]
+    pub follows_declarations: bool,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the

@@ -21,6 +21,13 @@ pub enum DatabaseVariables {
     Quarkus,
     /// No variables of its own. The JDBC URLs of the others are for MariaDB's driver, which refuses MySQL's scheme.
     MariaDbDriver,
+    /// No variable of its own: the URL in `variable` gets the scheme that names the app's driver, such as
+    /// `postgresql+asyncpg`. Only beside [`crate::ReleaseSettings::follows_declarations`], so from feature level 8 on.
+    Scheme {
+        variable: String,
+        is_postgres: bool,
+        scheme: String,
+    },
 }
 
 /// The URL of an attached service.
@@ -72,7 +79,7 @@ impl DatabaseVariables {
             Self::Rails(name) => Self::of_rails(name),
             Self::Jdbc => "JDBC_DATABASE_*".into(),
             Self::Quarkus => "QUARKUS_DATASOURCE_*".into(),
-            Self::MariaDbDriver => return None,
+            Self::MariaDbDriver | Self::Scheme { .. } => return None,
         })
     }
 
@@ -81,6 +88,18 @@ impl DatabaseVariables {
     }
 
     pub fn add(all: &BTreeSet<Self>, env: &mut BTreeMap<String, String>) {
+        Self::add_other_forms(all, env);
+        for wanted in all {
+            let Self::Scheme { variable, is_postgres, scheme } = wanted else { continue };
+            let Some(url) = env.get_mut(variable) else { continue };
+            let is_for_driver = Url::parse(url).is_some_and(|url| url.is_postgres == *is_postgres);
+            if let Some(end) = url.find("://").filter(|_| is_for_driver) {
+                url.replace_range(..end, scheme);
+            }
+        }
+    }
+
+    fn add_other_forms(all: &BTreeSet<Self>, env: &mut BTreeMap<String, String>) {
         let Some(text) = env.get(Self::URL).cloned() else { return };
         let Some(url) = Url::parse(&text) else { return };
         let driver = match url.is_postgres {
@@ -136,7 +155,7 @@ impl DatabaseVariables {
             ]),
             Self::Rails(_) if !is_postgres => Vec::new(),
             Self::Rails(name) => named(&[(&Self::of_rails(name), &format!("{whole}_{name}"))]),
-            Self::MariaDbDriver => Vec::new(),
+            Self::MariaDbDriver | Self::Scheme { .. } => Vec::new(),
         }
     }
 }
@@ -174,6 +193,22 @@ mod tests {
             added(Spring, "mysql://app:0f@db.internal:3306/app", &[]),
             "SPRING_DATASOURCE_PASSWORD=0f SPRING_DATASOURCE_URL=jdbc:mysql://db.internal:3306/app SPRING_DATASOURCE_USERNAME=app"
         );
+    }
+
+    #[test]
+    fn only_the_url_of_an_attached_database_of_the_drivers_kind_gets_its_scheme() {
+        let (variable, scheme) = (DatabaseVariables::URL.to_owned(), "postgresql+asyncpg".to_owned());
+        let all = [Libpq, DatabaseVariables::Scheme { variable: variable.clone(), is_postgres: true, scheme }].into();
+        let with = |url: &str| {
+            let mut env = [(variable.clone(), url.to_owned())].into();
+            DatabaseVariables::add(&all, &mut env);
+            env
+        };
+        assert_eq!(with(POSTGRES)[&variable], "postgresql+asyncpg://app_alt:0f@db.internal:5432/app");
+        assert_eq!(with(POSTGRES)["PGHOST"], "db.internal");
+        for own in ["mysql://app:0f@db.internal:3306/app", "postgresql://a:b@example.org:5432/c", "sqlite://"] {
+            assert_eq!(with(own)[&variable], own);
+        }
     }
 
     #[test]

@@ -17,6 +17,8 @@ use tar::{Archive, Builder, Entry, EntryType};
 
 use super::Repository;
 use crate::ignore_rules::{DOCKER_IGNORE_FILE, DockerRules, IGNORE_FILE, MAX_RULES, Scope, leave_out, rules_of};
+use crate::inspect::read_files::MOUNTS_FILE;
+use crate::mounts::Mounts;
 use crate::pack_scope::pack_in_scope;
 use crate::packed::{Packed, header};
 use crate::platforms::FLY_FILE;
@@ -157,9 +159,15 @@ impl Repository<'_> {
                 }
             }
         }
-        let Packer { output, rules, mut result, .. } = packer;
-        output.into_inner()?.finish()?.flush()?;
+        let Packer { mut output, rules, mut result, .. } = packer;
         let packed = &mut result.packed;
+        let read =
+            |file: &str| self.small_file(&self.tree(&wanted.commit, wanted.folder.as_deref()).ok()?, file).ok()?;
+        if let Some(text) = Mounts::stand_in(&packed.files, &packed.docker_ignored, read) {
+            let mut header = header(EntryType::Regular, false, text.len() as u64);
+            output.append_data(&mut header, MOUNTS_FILE, text.as_bytes())?;
+        }
+        output.into_inner()?.finish()?.flush()?;
         packed.size = packed.file.as_file().metadata()?.len();
         if let Some(rules) = rules.docker {
             packed.warn_about(&rules);

@@ -192,3 +192,14 @@ fn a_commit_without_files_to_deploy_names_its_ignore_file() {
         assert!(scene.pack(None, None).unwrap_err().to_string().contains(file));
     }
 }
+
+#[test]
+fn a_commit_has_the_mounts_of_a_compose_file_that_docker_ignores() {
+    let (scene, compose) = (Scene::new(), "services: {a: {build: ., volumes: ['data:/data']}}");
+    let files = [("Dockerfile", "FROM a"), (DOCKER_IGNORE_FILE, "*.yaml"), ("compose.yaml", compose)];
+    let wanted = Wanted { commit: scene.commit("First", &files), ..Wanted::default() };
+    let packed = scene.with(|repository| repository.pack(&wanted, scene.0.path())).unwrap().packed;
+    let (files, detected) = crate::examine(packed.file.path(), &Default::default()).unwrap();
+    assert!(!files.has_file("compose.yaml"));
+    assert_eq!(detected.data_folders, Some(["/data".to_owned()].into()));
+}

@@ -6,7 +6,7 @@ use super::saved_image;
 
 /// Files that are read because they may tell the app's language, its version or how it starts. Of long ones the
 /// beginning is enough.
-const READ: [&str; 47] = [
+const READ: [&str; 55] = [
     ".flaskenv",
     "mix.exs",
     "prisma/schema.prisma",
@@ -20,6 +20,14 @@ const READ: [&str; 47] = [
     "server.js",
     "settings.py",
     "svelte.config.js",
+    "svelte.config.ts",
+    "app.config.ts",
+    "nuxt.config.js",
+    "nuxt.config.ts",
+    "vite.config.js",
+    "vite.config.ts",
+    "astro.config.js",
+    "astro.config.mts",
     ".node-version",
     ".nvmrc",
     ".python-version",
@@ -88,12 +96,27 @@ pub(crate) const DOTNET_PROPERTIES: &str = "Directory.Build.props";
 /// The settings of other platforms. [`platforms`](crate::platforms) has a reader for each.
 pub(crate) const PLATFORM_FILES: [&str; 6] =
     ["app.json", "render.yaml", "fly.toml", "railway.json", "railway.toml", "nixpacks.toml"];
+/// Compose files that may say where the app beside them keeps its files. The first that is there counts.
+pub(crate) const COMPOSE_FILES: [&str; 8] = [
+    "docker-compose.coolify.yml",
+    "docker-compose.coolify.yaml",
+    "docker-compose.dokploy.yml",
+    "docker-compose.dokploy.yaml",
+    "compose.yaml",
+    "compose.yml",
+    "docker-compose.yaml",
+    "docker-compose.yml",
+];
+/// Stands for such a file in an archive, if `.dockerignore` has left that out. It has only the paths of its mounts.
+pub(crate) const MOUNTS_FILE: &str = ".pontoon-mounts.json";
 
 /// Whether a file is read, because it may tell the app's language or how it starts.
 pub(super) fn is_read(path: &str) -> bool {
     READ.contains(&path)
         || WHOLE.contains(&path)
         || ENV_EXAMPLES.contains(&path)
+        || COMPOSE_FILES.contains(&path)
+        || path == MOUNTS_FILE
         || path.eq_ignore_ascii_case("Procfile")
         || is_dockerfile(path)
         || is_platform_file(path)

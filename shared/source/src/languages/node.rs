@@ -1,5 +1,6 @@
 //! Detects what a Node project makes, a server or files, and how a server starts.
 
+mod adapters;
 mod frameworks;
 pub(crate) mod package;
 
@@ -30,7 +31,7 @@ pub(crate) const SCRIPT_RUNNERS: [&str; 8] =
 /// Files that mark the top of a monorepo, besides `workspaces` in package.json.
 const MONOREPO: [&str; 4] = ["turbo.json", "nx.json", "lerna.json", "pnpm-workspace.yaml"];
 
-/// The first of the files that version managers read, then `engines` of package.json.
+/// The first of the files that version managers read, then package.json.
 fn version(files: &Inspection) -> Option<Wanted> {
     version_in(files, "")
 }
@@ -39,9 +40,19 @@ fn version(files: &Inspection) -> Option<Wanted> {
 pub(crate) fn version_in(files: &Inspection, folder: &str) -> Option<Wanted> {
     let text = |file: &str| files.text(&format!("{folder}{file}")).or(files.text(file));
     let own = [".nvmrc", ".node-version"].into_iter().find_map(|file| Wanted::of_file(text(file)?, file));
-    let package = Package::at(files, &format!("{folder}package.json"));
-    let engines = || Some(Wanted::new(package.ok()?.engine("node")?, "engines.node of package.json"));
-    own.or_else(|| versions::from_asdf(files, "nodejs")).or_else(engines)
+    let package = Package::at(files, &format!("{folder}package.json")).ok();
+    own.or_else(|| versions::from_asdf(files, "nodejs")).or_else(|| version_of_package(&package?))
+}
+
+/// That of `engines`, unless it leads to one that `devEngines` rules out.
+fn version_of_package(package: &Package) -> Option<Wanted> {
+    let engines = package.engine("node").map(|range| Wanted::new(range, "engines.node of package.json"));
+    let Some(range) = package.development_runtime() else { return engines };
+    let is_allowed = |wanted: &Wanted| {
+        versions::choose("node", Some(wanted), None)
+            .is_ok_and(|one| versions::satisfies(&one.version.to_string(), range))
+    };
+    engines.filter(is_allowed).or(Some(Wanted::new(range, "devEngines of package.json")))
 }
 
 /// Whether a build could make a folder that the source does not have.
@@ -94,6 +105,10 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
     }
     let makes_files = framework.as_ref().is_some_and(|framework| framework.makes.is_files());
     if let Some(start) = package.start().filter(|line| frameworks::is_server(line, &package, makes_files)) {
+        // Only SvelteKit's adapter for Node writes that.
+        if ["node build", "node build/index.js"].contains(&start.replace(" ./", " ").as_str()) {
+            adapters::check(&package, files)?;
+        }
         // Astro's server listens on localhost otherwise.
         let start = if package.has("@astrojs/node") && !start.contains("HOST=") {
             frameworks::on_all_addresses(&start)
@@ -111,7 +126,10 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
         found => (found, None),
     };
     if let Some(framework) = framework {
-        frameworks::check_adapter(&package, files)?;
+        // These two are taken for sites by their packages alone. Any other has said that it is one.
+        if ["astro", "@sveltejs/adapter-static"].contains(&framework.package) || !framework.makes.is_files() {
+            adapters::check(&package, files)?;
+        }
         if framework.package == "@tanstack/react-start" && !frameworks::has_nitro(&package) {
             return Err(SourceError::Bad(
                 "TanStack Start builds no server that can be started, unless it has Nitro: add the package nitro and its Vite plugin, or a \
@@ -128,6 +146,7 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
         return Ok(server(&command, because));
     }
     if let Some(bundler) = bundler {
+        adapters::check(&package, files)?;
         return Ok(pages(from(&bundler)));
     }
     if package.builds() {

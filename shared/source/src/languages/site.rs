@@ -6,7 +6,7 @@ use crate::error::SourceError;
 use crate::evidence::Evidence;
 use crate::inspect::Inspection;
 use crate::languages::rules::{Rules, Web};
-use crate::path::normalized;
+use crate::path::{from_top, normalized};
 
 pub(crate) const RULES: Rules = Rules {
     language: "static",
@@ -62,7 +62,7 @@ fn staticfile(text: &str) -> Result<StaticSection, SourceError> {
     let mut site = StaticSection::default();
     for (key, value) in text.lines().filter_map(|line| line.split_once(':')) {
         match (key.trim(), value.trim().trim_matches(['"', '\''])) {
-            ("root", root) => site.root = Some(root.to_owned()),
+            ("root", root) => site.root = Some(from_top(root).to_owned()),
             ("index_fallback", "true") | ("pushstate", "enabled") => site.fallback = Some("index.html".into()),
             _ => {}
         }

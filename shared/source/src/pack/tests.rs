@@ -397,3 +397,29 @@ fn the_folders_around_an_upload_do_not_count() {
     let folder = tree(&[(".git/HEAD", ""), (".gitignore", "a"), ("shop/a", ""), ("shop/b", "")]);
     assert_eq!(pack_uploaded(&folder.path().join("shop")).unwrap().files, ["a", "b"].map(PathBuf::from));
 }
+
+#[test]
+fn a_dockerignore_for_a_built_program_does_not_leave_out_its_code() {
+    let go = [("go.mod", "module shelf"), ("main.go", "package main"), ("public/index.html", "")];
+    let has_code = |rules, more: &[(&str, &str)]| {
+        let folder = tree(&[&go[..], &[(DOCKER_IGNORE_FILE, rules)], more].concat());
+        pack_all(folder.path()).files.contains(&"main.go".into())
+    };
+    assert!(has_code("**\n!shelf\n!public\n!public/**", &[]));
+    assert!(has_code("*\n!go.mod\n!shelf", &[]));
+    assert!(has_code("*\n!bin\n!public", &[("Procfile", "web: bin/shelf")]));
+    // Each of these is a site, of which more would be served.
+    assert!(!has_code("*\n!index.html", &[("index.html", "")]));
+    assert!(!has_code("*\n!public/index.html", &[("public/draft.html", "")]));
+    assert!(!has_code("*\n!public", &[("pontoon.toml", "[static]\nroot = 'public'")]));
+}
+
+#[test]
+fn only_the_mounts_of_a_compose_file_that_docker_ignores_are_packed() {
+    let compose = "services: {a: {build: ., volumes: ['./data:/data'], environment: {PASSWORD: hunter2}}}";
+    let folder = tree(&[("Dockerfile", "FROM a"), (DOCKER_IGNORE_FILE, "*.yaml"), ("compose.yaml", compose)]);
+    let packed = pack_all(folder.path());
+    assert!(!names(&packed).contains(&"compose.yaml".into()) && !text(&packed, MOUNTS_FILE).contains("hunter2"));
+    let (_, detected) = crate::examine(packed.file.path(), &Default::default()).unwrap();
+    assert_eq!(detected.data_folders, Some(["/data".to_owned()].into()));
+}

@@ -1,9 +1,11 @@
 //! Variables that a new app probably needs. These are guesses, so they end once the app has been live.
 
+use pontoon_api::data::services::Kind;
 use pontoon_api::manifest::Manifest;
 use pontoon_kit::dockerfile::Dockerfile;
 use pontoon_model::Runtime;
 
+use crate::database::drivers::Drivers;
 use crate::history::History;
 use crate::inspect::Inspection;
 use crate::languages::own_image;
@@ -22,12 +24,27 @@ pub(crate) fn notes(app: &NewApp<'_>) -> Vec<Note> {
     if is_service || app.history.live_has_web.is_some() {
         return Vec::new();
     }
-    [app.example_variables(), app.auth_js(), app.rails_key(), app.rails_mode()].into_iter().flatten().collect()
+    let all = [app.example_variables(), app.auth_js(), app.rails_key(), app.rails_mode()];
+    all.into_iter().flatten().chain(app.unread_databases()).collect()
 }
 
 impl NewApp<'_> {
     fn has_variable(&self, name: &str) -> bool {
         self.history.variables.contains(name) || self.manifest.env.contains_key(name)
+    }
+
+    /// Says why the plan has none of them.
+    fn unread_databases(&self) -> Vec<Note> {
+        let drivers = if self.language == "static" { Drivers::none(self.files) } else { Drivers::of(self.files) };
+        let unread = drivers.kinds().filter(|(kind, _)| drivers.variable_for(*kind).is_none());
+        let note = |(Kind { name, variable, .. }, package)| {
+            Note::info(format!(
+                "the app depends on {package}, but never names {variable}, so the plan has no {name}. If it needs one, \
+                 run `pontoon db create {name} NAME --attach APP`, and give its settings the values from \
+                 `pontoon db url NAME`"
+            ))
+        };
+        unread.filter(|(kind, _)| !self.has_variable(kind.variable)).map(note).collect()
     }
 
     /// It finds its address by itself only on Vercel.

@@ -50,7 +50,8 @@ pub(super) fn of(app: &App<'_>, notes: &mut Vec<Note>) -> Result<(Option<Node>, 
     // Version 1.0 gave PHP and Ruby its own choice.
     let had_any = history.keeps_former_defaults && ["php", "ruby"].contains(&runtime.language);
     let is_chosen = !is_added && app.manifest.build.runtime == Some(Chosen::Version(*runtime));
-    let wanted = if had_any || is_chosen { None } else { node::version_in(files, folder.unwrap_or_default()) };
+    let of_files = || node::version_in(files, folder.unwrap_or_default());
+    let wanted = if had_any || is_chosen { None } else { app.wanted_node.clone().or_else(of_files) };
     let runtime = if is_added { versions::choose("node", wanted.as_ref(), None)? } else { *runtime };
     let node = Node { runtime, is_added, least_patch: wanted.and_then(|wanted| wanted.least_patch(&runtime)) };
     Ok((Some(node), folder.map(|folder| Packages::of(app, folder)).transpose()?))

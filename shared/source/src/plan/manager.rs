@@ -1,5 +1,6 @@
 //! The package manager of a package.json, and its version.
 
+use super::App;
 use crate::error::SourceError;
 use crate::inspect::Inspection;
 use crate::languages::node::package::Package;
@@ -56,7 +57,7 @@ impl Kind {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Manager {
     pub(super) kind: Kind,
-    /// A version or a range. `None` for the npm that comes with Node.js.
+    /// A version or a range. `None` for the npm that comes with Node.js, which the build also takes if it fits.
     pub(super) version: Option<String>,
     pub(super) lock: Option<&'static str>,
     /// What has decided the version.
@@ -65,21 +66,32 @@ pub(super) struct Manager {
 
 impl Manager {
     /// As package.json says, or else by the lock file.
-    pub(super) fn of(files: &Inspection, folder: &str, package: &Package) -> Result<Self, SourceError> {
+    pub(super) fn of(
+        App { files, history, .. }: &App<'_>,
+        folder: &str,
+        package: &Package,
+    ) -> Result<Self, SourceError> {
         let lock_of = |kind: Kind| kind.locks().iter().copied().find(|lock| files.has_file(&format!("{folder}{lock}")));
         let (name, named_version) = package.manager().unzip();
         let starts_bun =
             package.script("start").is_some_and(|line| line.starts_with("bun ") || line.starts_with("bunx "));
-        let unlocked = if starts_bun { Kind::Bun } else { Kind::Npm };
+        // People write a sentence there to rule a manager out.
+        let range_of = |kind: Kind| package.engine(kind.name()).filter(|range| major(range).is_some());
+        let mut in_engines = Kind::ALL.into_iter().filter(|_| !history.ignores_declarations);
+        let unlocked = match starts_bun {
+            true => Kind::Bun,
+            false => in_engines.find(|kind| range_of(*kind).is_some()).unwrap_or(Kind::Npm),
+        };
         let kind = match name {
             Some(name) => Kind::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| unknown(name))?,
             None => Kind::ALL.into_iter().find(|kind| lock_of(*kind).is_some()).unwrap_or(unlocked),
         };
         let lock = lock_of(kind);
         let usual = kind.version_for(lock.and_then(|lock| files.text(&format!("{folder}{lock}"))).unwrap_or_default());
-        let engines = package.engine(kind.name()).filter(|range| major(range).is_some());
-        let (version, because) = match (named_version.flatten(), engines) {
+        let follows_npm = |range: &str| !history.ignores_declarations && reads_lock_files(range);
+        let (version, because) = match (named_version.flatten(), range_of(kind)) {
             (Some(version), _) => (Some(version), "package.json"),
+            (None, Some(range)) if kind == Kind::Npm && follows_npm(range) => (Some(range), "engines of package.json"),
             _ if kind == Kind::Npm => (None, "Node.js"),
             (None, Some(range)) if !allows_newest(range, usual) => (Some(range), "engines of package.json"),
             _ => (Some(usual), lock.unwrap_or("default")),
@@ -128,6 +140,12 @@ impl Manager {
     pub(super) fn run(&self, script: &str) -> String {
         format!("{} run {script}", self.kind.name())
     }
+}
+
+/// Whether a range of npm's versions goes beyond 6, which reads neither today's lock files nor `--include`.
+fn reads_lock_files(range: &str) -> bool {
+    let named = range.split(|c: char| !c.is_ascii_digit() && c != '.').filter_map(major);
+    named.chain([7]).any(|version| version >= 7 && versions::satisfies(&version.to_string(), range))
 }
 
 fn allows_newest(range: &str, major: &str) -> bool {

@@ -20,6 +20,7 @@ use crate::error::SourceError;
 use crate::history::History;
 use crate::inspect::Inspection;
 use crate::languages::installer::Installer;
+use crate::languages::versions::Wanted;
 use crate::languages::{dotnet, go, java, own_image};
 use crate::note::{Note, listed};
 use crate::procfile::Commands;
@@ -55,6 +56,8 @@ pub(crate) struct App<'a> {
     /// As in [`crate::languages::rules::Web`].
     pub is_site: bool,
     pub default_build: Option<&'a str>,
+    /// The version of Node.js that a variable asks for.
+    pub wanted_node: Option<Wanted>,
 }
 
 impl Plan {

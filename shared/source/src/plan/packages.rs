@@ -71,7 +71,7 @@ impl Packages {
         let text = |name: &str| files.text(&format!("{folder}{name}")).unwrap_or_default();
         let says = |word: &str| ["package.json", "pnpm-workspace.yaml"].iter().any(|file| text(file).contains(word));
         let package = Package::at(files, &format!("{folder}package.json"))?;
-        let mut manager = Manager::of(files, folder, &package)?;
+        let mut manager = Manager::of(app, folder, &package)?;
         if manager.kind == Kind::Npm && app.history.keeps_former_defaults {
             (manager.version, manager.because) = (None, "Node.js");
         }

@@ -52,6 +52,13 @@ fn the_package_manager_is_the_one_that_the_project_asks_for() {
         (r#""engines": {"pnpm": ">=8"},"#, pnpm, "pnpm@10", "--frozen-lockfile"),
         (r#""devEngines": {"packageManager": [{"name": "pnpm", "version": "^8"}]},"#, ("a", ""), "pnpm@^8", "pnpm"),
         ("", ("bun.lock", "{}"), "bun@1", "--frozen-lockfile"),
+        (r#""engines": {"npm": "10.x"},"#, ("package-lock.json", ""), "npm@10.x", "npm ci"),
+        (r#""engines": {"npm": ">=6"},"#, ("a", ""), "npm@>=6", "npm install"),
+        (r#""engines": {"npm": "6.14.x"},"#, ("a", ""), "", "npm install"),
+        (r#""engines": {"npm": "10.x"},"#, pnpm, "pnpm@10", "pnpm install"),
+        (r#""engines": {"npm": "please-use-yarn", "yarn": ">=1.22"},"#, ("a", ""), "yarn@1", "yarn install"),
+        (r#""engines": {"pnpm": "9.x"},"#, ("a", ""), "pnpm@9.x", "pnpm install"),
+        (r#""engines": {"bun": "1.2.x"},"#, ("bun.lock", "{}"), "bun@1.2.x", "bun install"),
     ];
     for (keys, lock, package, install) in cases {
         let detected = server(keys, &[lock]);
@@ -184,4 +191,26 @@ fn cron_jobs_outside_of_the_source_keep_what_they_run() {
     let history = History { jobs: vec!["sh scripts/report.sh".into()], ..History::default() };
     let detected = with(&history, &[NEXT, STANDALONE, ("scripts/report.sh", "npx tsx report.ts")]);
     assert!(variable(&detected, "RUNS").contains("tsx"));
+}
+
+#[test]
+fn an_app_of_version_1_1_keeps_the_npm_of_its_node() {
+    let history = History { ignores_declarations: true, ..History::default() };
+    for engines in [r#"{"npm": "10.x"}"#, r#"{"yarn": "1.x"}"#] {
+        let package = format!(r#"{{"engines": {engines}}}"#);
+        let detected = with(&history, &[("package.json", &package), ("server.js", "")]);
+        assert_eq!([variable(&detected, "MANAGER"), variable(&detected, "MANAGER_PACKAGE")], ["npm", ""]);
+    }
+}
+
+#[test]
+fn node_has_the_version_that_npm_insists_on() {
+    let label = |runtime: &str| server(&format!(r#""devEngines": {{"runtime": {runtime}}},"#), &[]).label();
+    assert_eq!(label(r#"{"name": "node", "version": "^22"}"#), "node-22");
+    assert_eq!(label(r#"[{"name": "bun", "version": "1"}, {"name": "node", "version": "22.x"}]"#), "node-22");
+    assert_eq!(label(r#"{"name": "node", "version": "^22", "onFail": "warn"}"#), "node-24");
+    for (engines, development) in [("22.x", ">=20"), (">=20", "22.x")] {
+        let both = format!(r#"{{"name": "node", "version": "{development}"}}}}, "engines": {{"node": "{engines}""#);
+        assert_eq!(label(&both), "node-22", "{engines}");
+    }
 }

@@ -7,6 +7,7 @@ use anyhow::{Context, bail};
 use super::draft::{Draft, process_name};
 use crate::compose::Node;
 use crate::note::Note;
+use crate::path::from_top;
 
 pub const FILE: &str = "fly.toml";
 /// The process group of an app that names none.
@@ -74,7 +75,7 @@ fn build(mut build: Node, draft: &mut Draft<'_>) -> anyhow::Result<bool> {
             "build.build-target is not supported; make {stage} the last stage of the Dockerfile, and remove that key"
         );
     }
-    let dockerfile = build.take("dockerfile").text()?;
+    let dockerfile = build.take("dockerfile").text()?.map(|path| from_top(&path).to_owned());
     let has_builder = build.value["builder"].is_string();
     let is_image = dockerfile.is_some() || draft.source.dockerfile().is_some();
     draft.set(&["build", "dockerfile"], dockerfile);

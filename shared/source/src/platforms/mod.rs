@@ -3,10 +3,12 @@
 //! Each format has a file here. Its reader takes the keys that it follows out of the document, so what is left at the end is named to the
 //! user. [`unread`] names the files for which there is no reader.
 
+pub(crate) mod builders;
 mod draft;
 mod fly;
 mod heroku;
 mod nixpacks;
+pub(crate) mod overlay;
 mod railway;
 mod render;
 #[cfg(test)]
@@ -35,6 +37,7 @@ const FORMATS: [(&str, Reader); 6] = [
 ];
 
 pub use fly::FILE as FLY_FILE;
+pub use overlay::adds_to_file;
 
 /// The settings of another platform.
 #[derive(Debug, Clone, PartialEq)]

@@ -2,8 +2,10 @@
 
 use anyhow::bail;
 
+use super::builders;
 use super::draft::{Draft, one_after_another};
 use crate::compose::Node;
+use crate::history::History;
 use crate::note::Note;
 
 pub(super) const FILE: &str = "nixpacks.toml";
@@ -31,7 +33,7 @@ pub(super) fn read(mut top: Node, draft: &mut Draft<'_>) -> anyhow::Result<()> {
         draft.runtime(language, version.as_deref());
     }
     for (name, value) in variables.entries()? {
-        match name.starts_with("NIXPACKS_") {
+        match History::is_for_builder(&name) && !builders::is_known(&name) {
             true => draft.unused(value),
             false => draft.variable(&name, pontoon_api::manifest::Variable::Value(value.required()?)),
         }

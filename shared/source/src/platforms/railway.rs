@@ -7,11 +7,12 @@ use super::nixpacks;
 use crate::compose::Node;
 use crate::languages::own_image;
 use crate::note::Note;
+use crate::path::from_top;
 
 pub(super) fn read(mut top: Node, draft: &mut Draft<'_>) -> anyhow::Result<()> {
     let (mut build, mut deploy) = (top.take("build"), top.take("deploy"));
     let builder = build.take("builder").text()?.unwrap_or_default().to_ascii_uppercase();
-    let dockerfile = build.take("dockerfilePath").text()?.map(|path| path.trim_start_matches('/').to_owned());
+    let dockerfile = build.take("dockerfilePath").text()?.map(|path| from_top(&path).to_owned());
     // Railway builds a Dockerfile whenever it finds one.
     let found = dockerfile.as_deref().or_else(|| draft.source.dockerfile());
     let is_image = found.is_some() || builder == "DOCKERFILE";

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::draft::{Draft, process_name};
 use crate::compose::Node;
 use crate::note::{Note, listed};
-use crate::path::normalized;
+use crate::path::from_top;
 
 /// Services that agree in these have the same build.
 const BUILD: [&str; 6] = ["runtime", "env", "rootDir", "buildCommand", "dockerfilePath", "dockerContext"];
@@ -21,7 +21,7 @@ pub(super) fn read(mut top: Node, draft: &mut Draft<'_>) -> anyhow::Result<()> {
     let groups = top.take("envVarGroups").items();
     let (stores, mut services): (Vec<_>, Vec<_>) =
         top.take("services").items().into_iter().partition(|service| KEY_VALUE.contains(&text(service, "type")));
-    let is_here = |service: &Node| normalized(text(service, "rootDir")).is_empty();
+    let is_here = |service: &Node| from_top(text(service, "rootDir")).is_empty();
     let first = |kind: &str| services.iter().position(|service| is_here(service) && text(service, "type") == kind);
     let Some(at) = ["web", "worker", "cron"].into_iter().find_map(first) else {
         let folders: Vec<_> =
@@ -64,7 +64,7 @@ fn build(mut service: Node, draft: &mut Draft<'_>) -> anyhow::Result<()> {
     // `env` is the former name.
     let runtime = service.take("runtime").text()?.or(service.take("env").text()?).unwrap_or_default();
     match runtime.as_str() {
-        "docker" if !normalized(text(&service, "dockerContext")).is_empty() => {
+        "docker" if !from_top(text(&service, "dockerContext")).is_empty() => {
             bail!(
                 "dockerContext is {0}; deploy that folder instead: `pontoon deploy {0}`",
                 text(&service, "dockerContext")
@@ -72,12 +72,12 @@ fn build(mut service: Node, draft: &mut Draft<'_>) -> anyhow::Result<()> {
         }
         "docker" => {
             draft.runtime("dockerfile", None);
-            draft.set(&["build", "dockerfile"], service.take("dockerfilePath").text()?);
+            draft.set(&["build", "dockerfile"], service.take("dockerfilePath").text()?.as_deref().map(from_top));
             return Ok(());
         }
         "static" => {
             let root = service.take("staticPublishPath").text()?;
-            draft.set(&["static", "root"], Some(root.as_deref().map_or("public", normalized)));
+            draft.set(&["static", "root"], Some(root.as_deref().map_or("public", from_top)));
         }
         "python" | "node" | "ruby" | "go" | "rust" => {
             let variable = format!("{}_VERSION", runtime.to_ascii_uppercase());

@@ -540,3 +540,43 @@ fn a_disk_below_the_source_at_render_is_below_the_source_here_too() {
 fn an_inspection_keeps_the_file_of_each_format() {
     assert_eq!(super::FORMATS.map(|(file, _)| file), crate::inspect::read_files::PLATFORM_FILES);
 }
+
+#[test]
+fn a_path_may_begin_at_the_top_of_the_source() {
+    let image = ("other/Dockerfile", DOCKERFILE.1);
+    let render = |keys: &str| format!("services: [{{type: web, name: a, rootDir: /, {keys}}}]");
+    for path in ["/other/Dockerfile", "./other/Dockerfile", "/./other/Dockerfile"] {
+        for (file, text) in [
+            ("fly.toml", format!("build.dockerfile = '{path}'")),
+            ("railway.toml", format!("build.dockerfilePath = '{path}'")),
+            ("render.yaml", render(&format!("runtime: docker, dockerContext: /, dockerfilePath: {path}"))),
+        ] {
+            assert_eq!(plan(&[image, (file, &text)]).settings.build_env[Runtime::DOCKERFILE], image.0, "{text}");
+        }
+    }
+    for file in [("render.yaml", &*render("runtime: static, staticPublishPath: /out")), ("Staticfile", "root: /out")] {
+        assert_eq!(web(&plan(&[file, ("out/index.html", "")])), "/pontoon/serve-static out", "{file:?}");
+    }
+}
+
+#[test]
+fn a_runtime_in_pontoon_toml_keeps_the_rest_of_the_other_platforms_file() {
+    let heroku = ("app.json", r#"{"stack": "container", "env": {"MODE": "live", "KEY": {"generator": "secret"}}}"#);
+    let fly = ("fly.toml", "build.dockerfile = 'Dockerfile'\nhttp_service.internal_port = 80\nenv.MODE = 'live'");
+    let runtime = ("pontoon.toml", "[build]\nruntime = 'python'\ncommand = 'make'");
+    for file in [heroku, fly] {
+        let detected = plan(&[file, runtime, PYTHON, DOCKERFILE]);
+        assert!(detected.label().starts_with("python") && detected.settings.container.port.is_none(), "{file:?}");
+        assert_eq!(detected.settings.env["MODE"], "live");
+        assert_eq!(detected.effective[&pontoon_model::SettingKey::Build].to_string(), "make (pontoon.toml)");
+    }
+    let variables = |own, history: &History| {
+        let detected = plan_with(&[heroku, own, PYTHON], history).unwrap();
+        Vec::from_iter(detected.manifest.env.into_keys()).join(" ")
+    };
+    assert_eq!(variables(runtime, &History::default()), "KEY MODE");
+    assert_eq!(variables(("pontoon.toml", "[scale]\nweb = 2"), &History::default()), "KEY");
+    assert_eq!(variables(runtime, &History { ignores_declarations: true, ..History::default() }), "");
+    // Its refusal advises to write a pontoon.toml.
+    assert!(notes(&plan(&[("fly.toml", "not even TOML"), runtime, PYTHON])).contains("fly.toml is not read"));
+}

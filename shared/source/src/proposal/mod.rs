@@ -1,49 +1,25 @@
 //! The plan for a new app, which clients show and a controller carries out (decision 0067).
 //!
-//! It follows from declared files only: lists of dependencies, the manifest, and `.env.example`.
+//! It follows from declared files: lists of dependencies, the manifest, and `.env.example`. The code counts only in
+//! that an app gets no database whose variable it never names.
 
-mod dependencies;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use pontoon_api::builds::proposal::{Proposal, ProposedDatabase, SecretFormat};
 use pontoon_api::data::services::Kind;
 use pontoon_api::manifest::{Variable, default_size, initial_scale};
 use pontoon_model::{AppName, InvalidName, Language, Release, SettingKey, SettingOrigin, Size};
 
+use crate::database::drivers::{Drivers, is_sql};
 use crate::detect::Detected;
 use crate::history::History;
 use crate::inspect::Inspection;
 use crate::languages::ruby;
 use crate::note::listed;
-use pontoon_kit::dotenv;
 
-/// A kind of database, and its drivers. Of the SQL databases, the first that fits is taken.
-const DRIVERS: [(&str, &str); 4] = [
-    (
-        "postgres",
-        "psycopg psycopg2 psycopg2-binary asyncpg pg8000 django-heroku django-on-heroku pg postgres pg-promise \
-         prisma[postgresql] ext-pdo_pgsql ext-pgsql postgresql quarkus-jdbc-postgresql github.com/lib/pq \
-         github.com/jackc/pgx gorm.io/driver/postgres tokio-postgres sqlx[postgres] diesel[postgres]",
-    ),
-    (
-        "mariadb",
-        "mysqlclient pymysql aiomysql mysql-connector-python flask-mysqldb mysql mysql2 mariadb trilogy prisma[mysql] \
-         ext-pdo_mysql ext-mysqli mysql-connector-j mysql-connector-java quarkus-jdbc-mysql mariadb-java-client \
-         quarkus-jdbc-mariadb github.com/go-sql-driver/mysql gorm.io/driver/mysql sqlx[mysql] diesel[mysql]",
-    ),
-    (
-        "mongodb",
-        "pymongo flask-pymongo motor mongoengine mongodb mongoose mongoid mongodb/mongodb go.mongodb.org/mongo-driver",
-    ),
-    (
-        "valkey",
-        "redis django-redis rq ioredis bull bullmq sidekiq github.com/redis/go-redis github.com/go-redis/redis \
-         github.com/gomodule/redigo",
-    ),
-];
 const SQLITE_DRIVERS: &str = "aiosqlite better-sqlite3 sqlite3 ext-pdo_sqlite sqlite-jdbc github.com/mattn/go-sqlite3 \
                               modernc.org/sqlite gorm.io/driver/sqlite github.com/glebarez/sqlite";
 const LARAVEL: &str = "laravel/framework";
@@ -70,17 +46,13 @@ struct NewApp<'a> {
     files: &'a Inspection,
     detected: &'a Detected,
     history: &'a History,
-    packages: BTreeSet<String>,
-    example: BTreeMap<String, String>,
+    drivers: Drivers<'a>,
 }
 
 /// Leaves out what the app has already.
 pub fn of(files: &Inspection, detected: &Detected, history: &History) -> Proposal {
-    let mut app = NewApp { files, detected, history, packages: BTreeSet::new(), example: BTreeMap::new() };
-    if is_program(detected) {
-        let (_, example) = files.env_example().unwrap_or_default();
-        (app.packages, app.example) = (dependencies::of(files), dotenv::parse(example).unwrap_or_default());
-    }
+    let drivers = if is_program(detected) { Drivers::of(files) } else { Drivers::none(files) };
+    let app = NewApp { files, detected, history, drivers };
     let databases = app.databases();
     let folders = detected.data_folders.iter().flat_map(|folders| folders.iter().chain(&detected.dockerfile_volumes));
     let generated = detected.manifest.env.iter().filter(|(_, variable)| matches!(variable, Variable::Generate(_)));
@@ -141,37 +113,33 @@ impl NewApp<'_> {
         declared
     }
 
-    fn one_of(&self, packages: &'static str) -> Option<&'static str> {
-        packages.split_whitespace().find(|package| self.packages.contains(*package))
-    }
-
     fn sql_server_drivers(&self) -> usize {
-        DRIVERS
-            .iter()
-            .filter(|(kind, all)| ["postgres", "mariadb"].contains(kind) && self.one_of(all).is_some())
-            .count()
+        self.drivers.kinds().filter(|(kind, _)| is_sql(*kind)).count()
     }
 
     /// An app with drivers for every SQL database lets its admin choose, and begins with SQLite.
     fn offers_a_choice(&self) -> bool {
-        self.one_of(SQLITE_DRIVERS).is_some() && self.sql_server_drivers() == 2 && !self.packages.contains(LARAVEL)
+        self.drivers.one_of(SQLITE_DRIVERS).is_some()
+            && self.sql_server_drivers() == 2
+            && !self.drivers.packages.contains(LARAVEL)
     }
 
     fn databases_of_packages(&self) -> Vec<ProposedDatabase> {
         if self.offers_a_choice() {
             return Vec::new();
         }
-        let with_driver = DRIVERS.into_iter().filter_map(|(kind, drivers)| Some((kind, self.one_of(drivers)?)));
-        let is_for_mysql = self.example.get("DB_CONNECTION").is_some_and(|kind| kind == "mysql" || kind == "mariadb");
-        let of_laravel =
-            self.packages.contains(LARAVEL).then_some((if is_for_mysql { "mariadb" } else { "postgres" }, LARAVEL));
+        let is_for_mysql =
+            self.drivers.example.get("DB_CONNECTION").is_some_and(|kind| kind == "mysql" || kind == "mariadb");
+        let of_laravel = Kind::named(if is_for_mysql { "mariadb" } else { "postgres" }).ok();
+        let of_laravel = of_laravel.zip(self.drivers.one_of(LARAVEL));
         // With an embedded database in production, the other drivers are only options.
         let is_java = self.files.has_file("pom.xml") || self.detected.builder.name().starts_with("java");
-        let mut has_sql = ruby::sqlite_folder(self.files).is_some() || (is_java && self.packages.contains("h2"));
+        let mut has_sql =
+            ruby::sqlite_folder(self.files).is_some() || (is_java && self.drivers.packages.contains("h2"));
         let mut found = Vec::new();
-        for (kind, package) in of_laravel.into_iter().chain(with_driver) {
-            let Ok(kind) = Kind::named(kind) else { continue };
-            let next = database(kind, self.variable_for(kind), format!("it depends on {package}"));
+        for (kind, package) in of_laravel.into_iter().chain(self.drivers.kinds()) {
+            let Some(variable) = self.drivers.variable_for(kind) else { continue };
+            let next = database(kind, variable, format!("it depends on {package}"));
             if next.is_sql() && has_sql {
                 continue;
             }
@@ -184,25 +152,13 @@ impl NewApp<'_> {
         found
     }
 
-    /// The usual one, unless the example file has a URL of this kind under exactly one other name.
-    fn variable_for(&self, kind: Kind) -> &str {
-        let is_of_kind = |url: &str| {
-            let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme.trim_end_matches("+srv"));
-            Kind::named(scheme).is_ok_and(|named| named.name == kind.name)
-        };
-        match Vec::from_iter(self.example.iter().filter(|(_, value)| is_of_kind(value)))[..] {
-            [(name, _)] if !self.example.contains_key(kind.variable) => name,
-            _ => kind.variable,
-        }
-    }
-
     fn migration(&self) -> Option<String> {
         // Nothing says where an image has these files, or whether its entrypoint migrates.
         if self.detected.builder.is_image() || self.detected.effective.contains_key(&SettingKey::Release) {
             return None;
         }
         // Flask apps have a manage.py too.
-        let is_meant = |path: &str| path != "manage.py" || self.packages.contains("django");
+        let is_meant = |path: &str| path != "manage.py" || self.drivers.packages.contains("django");
         let has = |path: &str| is_meant(path) && (self.files.has_file(path) || self.files.has_folder(path));
         // Other runtimes have npm only while they build.
         let is_node = self.detected.builder.name().starts_with("node");
@@ -214,7 +170,8 @@ impl NewApp<'_> {
     fn migrating_start(&self) -> Option<String> {
         let start = self.detected.effective.get(&SettingKey::Start)?;
         let is_python = self.detected.builder.name().starts_with("python");
-        let has_sqlite = is_python || self.one_of(SQLITE_DRIVERS).or(self.one_of("prisma[sqlite]")).is_some();
+        let has_sqlite =
+            is_python || self.drivers.one_of(SQLITE_DRIVERS).or(self.drivers.one_of("prisma[sqlite]")).is_some();
         let has_server = self.provides("DATABASE_URL") || (self.sql_server_drivers() > 0 && !self.offers_a_choice());
         let is_up_to_us = start.origin == SettingOrigin::Detected && ruby::sqlite_folder(self.files).is_none();
         if !has_sqlite || has_server || !is_up_to_us {
@@ -227,7 +184,7 @@ impl NewApp<'_> {
     fn is_in_example(&self, variable: &str) -> bool {
         let (_, text) = self.files.env_example().filter(|_| is_program(self.detected)).unwrap_or_default();
         let mut commented = text.lines().filter_map(|line| line.trim_start().strip_prefix('#')?.split_once('='));
-        self.example.contains_key(variable) || commented.any(|(name, _)| name.trim() == variable)
+        self.drivers.example.contains_key(variable) || commented.any(|(name, _)| name.trim() == variable)
     }
 
     fn secrets(&self) -> BTreeMap<String, SecretFormat> {
@@ -238,7 +195,7 @@ impl NewApp<'_> {
                 || (name == "APP_KEY" && self.files.has_file(".env"))
                 || (name == "SECRET_KEY_BASE" && has_credentials)
         };
-        let of_packages = SECRETS.into_iter().filter(|(package, ..)| self.packages.contains(*package));
+        let of_packages = SECRETS.into_iter().filter(|(package, ..)| self.drivers.packages.contains(*package));
         let of_example = EXAMPLE_SECRETS.into_iter().filter(|name| self.is_in_example(name));
         let all =
             of_packages.map(|(_, name, format)| (name, format)).chain(of_example.map(|name| (name, SecretFormat::Hex)));

@@ -43,9 +43,37 @@ fn databases_follow_from_the_exact_names_of_production_dependencies() {
 }
 
 #[test]
+fn an_app_gets_only_a_database_whose_variable_it_reads() {
+    let go = ("go.mod", "module a\nrequire github.com/lib/pq v1.0.0");
+    let python = ("requirements.txt", "psycopg2\nredis");
+    let mongoose = ("package.json", r#"{"dependencies": {"mongoose": "8"}}"#);
+    let postgres = "postgres DATABASE_URL";
+    let cases: &[(Files, &str)] = &[
+        (&[go, ("a/b.go", "os.Getenv(`STORAGE_URL`) // the database URL")], ""),
+        (&[go, ("a/b.go", ""), ("vendor/pq/conn.go", "PGHOST"), (".github/test.yml", "DATABASE_URL")], ""),
+        (&[go, ("a/b.go", "os.Getenv(`DATABASE_URL`)")], postgres),
+        (&[go, ("a/b.go", "os.Getenv(`PGHOST`)")], postgres),
+        (&[go, ("a/b.go", "viper.GetString(`database.url`)")], postgres),
+        (&[python, ("a/b/c.py", "env['DATABASE_URL'], env['REDIS_CACHE_LOCATION']")], postgres),
+        (&[python, ("a/b/c.py", "class Settings:\n  redis_url: str")], "valkey REDIS_URL"),
+        (&[("requirements.txt", "psycopg\ndj-database-url"), ("a.py", "")], postgres),
+        (&[("Gemfile", "gem 'rails'\ngem 'pg'\ngem 'redis'"), ("a.rb", "")], "postgres DATABASE_URL, valkey REDIS_URL"),
+        (&[mongoose, ("a.js", "const mongodbUri = process.env.MONGO_URI")], "mongodb MONGO_URI"),
+    ];
+    for (files, expected) in cases {
+        let found = proposed(files, &History::default()).databases;
+        let found = Vec::from_iter(found.iter().map(|one| format!("{} {}", one.suffix, one.variable)));
+        assert_eq!(found.join(", "), *expected, "{files:?}");
+    }
+    let unread = Inspection::from_files(&[go, ("main.go", "package main")]);
+    let notes = crate::detect(&unread, &History::default()).unwrap().notes;
+    assert!(notes[0].to_string().contains("lib/pq, but never names DATABASE_URL"), "{notes:?}");
+}
+
+#[test]
 fn a_second_attempt_proposes_only_what_is_missing() {
     let example = (".env.example", "SECRET_KEY=\nSTRIPE_SECRET_KEY=");
-    let files = [("requirements.txt", "Django\npsycopg"), ("manage.py", ""), example];
+    let files = [("requirements.txt", "Django\npsycopg"), ("manage.py", "env['DATABASE_URL']"), example];
     let first = proposed(&files, &History::default());
     assert_eq!(first.migration.as_deref(), Some("python manage.py migrate"));
     assert_eq!(Vec::from_iter(first.secrets.keys()), ["SECRET_KEY"]);

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use super::package::Package;
-use crate::error::SourceError;
 use crate::inspect::Inspection;
 
 #[derive(Debug, Clone)]
@@ -162,34 +161,6 @@ pub(super) fn in_build_folder(start: String, package: &Package, files: &Inspecti
         "medusa start" if package.has("@medusajs/framework") => format!("cd .medusa/server && {start}"),
         _ => start,
     }
-}
-
-/// Refuses a project whose build writes functions for another platform, and no server.
-pub(super) fn check_adapter(package: &Package, files: &Inspection) -> Result<(), SourceError> {
-    let frameworks = [
-        ("svelte.config.js", "@sveltejs/adapter-"),
-        ("astro.config.mjs", "@astrojs/"),
-        ("astro.config.ts", "@astrojs/"),
-    ];
-    for (file, prefix) in frameworks {
-        let is_used = |name: &str| {
-            let mut lines = files.text(file).unwrap_or_default().lines().map(str::trim_start);
-            package.has(name) && lines.any(|line| line.starts_with("import") && line.contains(name))
-        };
-        let other = ["vercel", "netlify", "cloudflare"]
-            .map(|host| format!("{prefix}{host}"))
-            .into_iter()
-            .find(|name| is_used(name));
-        // Astro without `output: "server"` writes its pages as files all the same.
-        let is_files = prefix == "@astrojs/" && !is_set(files, &[file], "output:server");
-        if let Some(other) = other.filter(|_| !is_files && !is_used(&format!("{prefix}node"))) {
-            return Err(SourceError::Bad(format!(
-                "{file} builds the app for another platform, with {other}, so there is no server to start. Install {prefix}node, and \
-                 import that adapter there instead"
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// Sets `HOST` for the last command of a line.

@@ -43,6 +43,14 @@ impl Package {
         self.0["engines"][name].as_str()
     }
 
+    /// The versions of Node.js that `devEngines` allows. npm refuses to install with any other.
+    pub(crate) fn development_runtime(&self) -> Option<&str> {
+        let named = &self.0["devEngines"]["runtime"];
+        let all = named.as_array().map_or(std::slice::from_ref(named), Vec::as_slice);
+        let is_required = |one: &&Value| one["onFail"] != "warn" && one["onFail"] != "ignore";
+        all.iter().filter(is_required).find(|one| one["name"] == "node")?["version"].as_str()
+    }
+
     /// The package manager that it names, perhaps with a version.
     pub(crate) fn manager(&self) -> Option<(&str, Option<&str>)> {
         if let Some(named) = self.0["packageManager"].as_str().filter(|named| !named.is_empty()) {

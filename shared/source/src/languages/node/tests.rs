@@ -172,6 +172,29 @@ fn an_adapter_for_another_platform_is_refused() {
         |output: &str| format!("import vercel from '@astrojs/vercel';\nexport default {{ output: '{output}' }}");
     assert!(refused(astro, &[("astro.config.mjs", &config("server"))]).contains("Install @astrojs/node"));
     assert!(detected(astro, &[("astro.config.mjs", &config("static"))]).0.starts_with("files: "));
+
+    let with = |names: &str| {
+        let listed = Vec::from_iter(names.split(' ').map(|name| format!("\"{name}\": \"1\"")));
+        format!(r#"{{"scripts": {{"build": "b"}}, "devDependencies": {{{}}}}}"#, listed.join(","))
+    };
+    let imports = |name: &str| format!("import adapter from '@sveltejs/adapter-{name}';");
+    let (both, vercel) = ("@sveltejs/kit @sveltejs/adapter-vercel @sveltejs/adapter-auto", imports("vercel"));
+    let cases: [(&str, Files, &str); 7] = [
+        ("@sveltejs/kit @sveltejs/adapter-vercel", &[], "Install @sveltejs/adapter-node"),
+        ("@sveltejs/kit svelte-adapter-azure-swa", &[], "adapter svelte-adapter-azure-swa"),
+        (both, &[("svelte.config.ts", &vercel)], "adapter @sveltejs/adapter-vercel"),
+        ("@react-router/dev @cloudflare/vite-plugin", &[], "Install @react-router/serve"),
+        ("@remix-run/dev @remix-run/cloudflare-pages vite", &[], "Install @remix-run/serve"),
+        ("nuxt", &[("nuxt.config.ts", "nitro: { preset: 'cloudflare-pages' }")], "make it node-server"),
+        ("@solidjs/start", &[("app.config.ts", "server: { preset: \"vercel\" }")], "preset for vercel"),
+    ];
+    for (packages, files, advice) in cases {
+        assert!(refused(&with(packages), files).contains(advice), "{packages}");
+    }
+    let starts = with("@sveltejs/kit @sveltejs/adapter-netlify").replace(r#""build""#, r#""start": "node build", "a""#);
+    assert!(refused(&starts, &[]).contains("adapter-netlify"));
+    assert!(detected(&with(both), &[("svelte.config.js", &imports("auto"))]).0.ends_with("node build"));
+    assert!(detected(&with("nuxt"), &[("nuxt.config.ts", "// preset: 'vercel'")]).0.ends_with("index.mjs"));
 }
 
 #[test]

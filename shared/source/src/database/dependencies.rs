@@ -11,7 +11,7 @@ use crate::languages::python_packages;
 use crate::xml;
 
 /// Of all languages, since a Dockerfile may build any. An invalid file declares nothing; the build says what is wrong.
-pub(super) fn of(files: &Inspection) -> BTreeSet<String> {
+pub(crate) fn of(files: &Inspection) -> BTreeSet<String> {
     let text = |file| files.text(file).unwrap_or_default();
     let mut names = python_packages::packages(files);
     for (file, key) in [("package.json", "dependencies"), ("composer.json", "require")] {
