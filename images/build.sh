@@ -15,9 +15,10 @@ usage: build.sh [--runtime NAME]... [--force | --renew] [--run-only]
   --run-only       only the images that servos run in
 
 Environment:
-  PONTOON_DEBIAN_MIRROR   where debootstrap takes Debian from (where this machine's apt does, if it is a Debian)
-  PONTOON_IMAGE_REGISTRY  a registry that has the languages' official images (Docker Hub)
-  PONTOON_DOTNET_REGISTRY the registry of Microsoft's images of .NET, or a mirror of it
+  PONTOON_DEBIAN_MIRROR   where debootstrap takes Debian from (where this machine's apt does, or else deb.debian.org)
+  PONTOON_IMAGE_REGISTRY  the only registry to ask for official images (Docker Hub, then those in the file mirrors)
+  PONTOON_DOTNET_REGISTRY the registry of Microsoft's images of .NET (mcr.microsoft.com)
+  DOCKER_AUTH_CONFIG      logins for these registries, as in Docker's config.json
   DOCKER                  the docker command (docker)
   TMPDIR                  where debootstrap makes its tree (/var/tmp); not a tmpfs
 USAGE
@@ -27,9 +28,10 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 readonly here
 readonly docker=${DOCKER:-docker}
 # The mirror that this machine trusts already, and reaches; that of another release of Debian has this one, too.
+# Other repositories end in /debian as well, such as Docker's.
 own_mirror() {
-    apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 2>/dev/null |
-        awk '/\/debian\/?$/ { sub(/\/$/, ""); print; exit }'
+    apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 2>/dev/null |
+        awk '/^(https?|file):.*\/debian\/?$/ { sub(/\/$/, ""); print; exit }'
 }
 mirror=${PONTOON_DEBIAN_MIRROR:-$(own_mirror || true)}
 # The contract between these images and the agent; raise it when an agent could not use an older image.
@@ -39,9 +41,9 @@ readonly debian_recipe=1
 readonly label=pontoon.recipe
 # What the largest image takes while it is made, and debootstrap's tree.
 readonly room_mib=400
-# A registry that does not answer must not hold up a machine that can do without it.
-readonly pull_seconds=60
-# For an image that nothing replaces.
+# For Debian's 30 MB on a line of 1 Mbit/s. Docker itself gives up on a registry that does not answer.
+readonly debian_pull_seconds=300
+# For a language.
 readonly official_pull_seconds=900
 # What new apps get most often.
 readonly -a usual_runtimes=(procfile python-3.13 node-24 static)
@@ -53,7 +55,11 @@ kinds=(run build)
 # Everything temporary; the debootstrap tree in it belongs to root. Not in /tmp, which since Debian 13 is memory, and takes no devices.
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/pontoon-images.XXXXXX")
 readonly work
-trap 'as_root rm -rf --one-file-system "$work" 2>/dev/null || rm -rf "$work"' EXIT
+clean_up() {
+    remove_pulled >/dev/null 2>&1 || true
+    as_root rm -rf --one-file-system "$work" 2>/dev/null || rm -rf "$work"
+}
+trap clean_up EXIT
 
 # Otherwise debootstrap would inherit the agent's protection from the kernel's OOM killer.
 { echo 1000 >/proc/self/oom_score_adj; } 2>/dev/null || true
@@ -62,8 +68,11 @@ trap 'as_root rm -rf --one-file-system "$work" 2>/dev/null || rm -rf "$work"' EX
 [ -w ~ ] || [ -e ~/.docker/config.json ] || export DOCKER_CONFIG=${DOCKER_CONFIG:-$work/docker}
 
 say() { printf '%s\n' "$*"; }
-die() { printf 'images: %s\n' "$*" >&2; exit 1; }
+# If a fallback fails, $first_failure says why it was needed.
+die() { printf 'images: %s%s\n' "${first_failure-}" "$*" >&2; exit 1; }
 
+# shellcheck source=pull.sh source-path=SCRIPTDIR
+. "$here/pull.sh"
 # shellcheck source=toolchains.sh source-path=SCRIPTDIR
 . "$here/toolchains.sh"
 # shellcheck source=postgres.sh source-path=SCRIPTDIR
@@ -199,19 +208,16 @@ find_mirror() {
     mirror=$(own_mirror || true)
 }
 
-need_debootstrap() { # SUITE
+need_debootstrap() {
     if [ "$(id -u)" != 0 ] && ! sudo -n true 2>/dev/null; then
-        die "debian:$1-slim could not be pulled, and making a base image with debootstrap needs root:" \
-            "run 'sudo pontoon image build', or 'docker pull debian:$1-slim' where a registry can be reached"
+        die "debootstrap needs root: run 'sudo pontoon image build'"
     fi
     # Not on a user's PATH in Debian.
     PATH=$PATH:/usr/sbin:/sbin
     command -v debootstrap >/dev/null && return
-    command -v apt-get >/dev/null ||
-        die "debian:$1-slim could not be pulled and debootstrap is missing: install debootstrap, then run this again"
+    command -v apt-get >/dev/null || die "debootstrap is missing: install debootstrap, then run this again"
     # The agent's systemd unit makes /usr read-only.
-    as_root test -w /usr ||
-        die "debian:$1-slim could not be pulled and debootstrap is missing: run 'sudo apt install debootstrap', then try again"
+    as_root test -w /usr || die "debootstrap is missing: run 'sudo apt install debootstrap', then try again"
     say "installing debootstrap"
     quietly 'installing debootstrap' as_root sh -c 'apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends debootstrap'
 }
@@ -226,9 +232,10 @@ show_end() { # LOG
     fi
 }
 
-# The last lines of a log as one line, for an error that is shown without the log.
+# The last lines of a log as one line, for an error that is shown without the log. A long one has its cause at the end.
 last_lines() { # LOG
-    { grep -v -e '^I: ' -e '^ ---> ' -e '^Removing intermediate' -e '^[[:space:]]*$' "$1" || true; } | tail -n 3 | cut -c1-200 | paste -s -d ' '
+    { grep -v -e '^I: ' -e '^ ---> ' -e '^Removing intermediate' -e '^[[:space:]]*$' "$1" || true; } | tail -n 3 |
+        tr -d '\r' | sed -E 's/^(.{80}).{6,}(.{115})$/\1 ... \2/' | paste -s -d ' '
 }
 
 # Shows a command's output only if it fails.
@@ -242,23 +249,24 @@ quietly() { # WHAT COMMAND...
     fi
 }
 
-# debootstrap writes the cause of a failure only to its own log.
+# debootstrap writes the cause of a failure only to its own log. Given no mirror, it takes Debian's, and with HTTPS if
+# this machine lacks Debian's keys.
 bootstrap() { # SUITE ROOT
-    as_root debootstrap --variant=minbase "$1" "$2" "$mirror" && return
+    as_root debootstrap --variant=minbase "$1" "$2" ${mirror:+"$mirror"} && return
     as_root tail -n 2 "$2/debootstrap/debootstrap.log" 2>/dev/null
     return 1
 }
 
 debootstrap_import() { # SUITE RECIPE
-    local suite=$1 image=pontoon/base:$1
-    need_debootstrap "$suite"
-    [ -n "$mirror" ] || die "set PONTOON_DEBIAN_MIRROR to a Debian mirror, as in http://MIRROR/debian: this machine's apt names none"
+    local suite=$1 image=pontoon/base:$1 source=${mirror:-http://deb.debian.org/debian}
+    local first_failure="debian:$1-slim cannot be pulled ($not_pulled). $pull_advice. Without a registry, "
+    need_debootstrap
     need_room "$work" "free some, or set TMPDIR to a folder with more room"
     local root=$work/root-$suite
-    say "making $image with debootstrap from $mirror (about a minute)"
+    say "making $image with debootstrap from $source (about a minute)"
     quietly debootstrap bootstrap "$suite" "$root"
     printf 'deb %s %s main\n' \
-        "$mirror" "$suite" "$mirror" "$suite-updates" "${mirror%/debian}/debian-security" "$suite-security" |
+        "$source" "$suite" "$source" "$suite-updates" "${source%/debian}/debian-security" "$suite-security" |
         as_root tee "$root/etc/apt/sources.list" >/dev/null
     quietly 'upgrading the base image' as_root chroot "$root" sh -c 'apt-get update && DEBIAN_FRONTEND=noninteractive apt-get -y upgrade && apt-get clean'
     trim "$root"
@@ -283,19 +291,19 @@ make_debian() { # SUITE
     recipe=$(recipe_of_debian "$1")
     is_current "$image" "$recipe" && return
     need_room_in_engine
-    if has_upstream "$upstream"; then
-        say "making $image from $upstream"
-        printf 'FROM %s\n' "$upstream" |
+    if has_parent "$upstream" "$debian_pull_seconds"; then
+        say "making $image from $pulled"
+        printf 'FROM %s\n' "$pulled" |
             quietly_build "$image" --label "$label=$recipe" -
     else
         debootstrap_import "$1" "$recipe"
     fi
 }
 
-has_upstream() { # IMAGE
-    if ! $force && "$docker" image inspect "$1" >/dev/null 2>&1; then return 0; fi
-    say "looking for $1"
-    timeout "$pull_seconds" "$docker" pull --quiet "$1" >/dev/null 2>&1 || "$docker" image inspect "$1" >/dev/null 2>&1
+# Its packages are upgraded anyway, so one that is here will do.
+has_parent() { # IMAGE SECONDS
+    if ! $force && find_here "$1"; then return 0; fi
+    pull "$@"
 }
 
 # ---- images --------------------------------------------------------------------------------------
@@ -326,18 +334,15 @@ quietly_build() { # IMAGE DOCKER_BUILD_ARGS...
     fi
 }
 
-has_official() { # IMAGE VERSION
-    if ! $force && "$docker" image inspect "$1" >/dev/null 2>&1; then return; fi
-    pull "$1" "$work/pull-$2"
-}
-
 # Writes a Dockerfile that has conda-forge's Python where the official image has its own.
 instead_of_official() { # IMAGE LANGUAGE VERSION DIRECTORY
     [ "$2" = python ] && command -v micromamba >/dev/null ||
-        die "$2 $3 comes from the image $1, which could not be pulled: $(tail -n 1 "$work/pull-$3"). Without a registry there are" \
+        die "$2 $3 comes from the image $1, which cannot be pulled ($not_pulled). $pull_advice." \
+            "Without a registry there are" \
             "$(awk -v language="$2" '$2 == language && $4 !~ /:/ { printf "%s%s-%s", comma, $2, $3; comma = ", " }' "$here/runtimes")"
     say "the makers' image of $2-$3 cannot be pulled; falling back to conda-forge"
-    make_debian trixie
+    # In a subshell, so that the answers for Python's image stay.
+    (make_debian trixie)
     copy_from_conda_forge "python=$3" /opt/python "$4/python"
     sed -i -e 's|@PARENT@|pontoon/base:trixie|' -e '/^FROM/a COPY python /opt/python' \
         -e '/^FROM/a RUN ln -s /opt/python/bin/python* /usr/local/bin/ && cp /opt/python/origin /usr/local/' \
@@ -373,7 +378,7 @@ put_context() { # run|build RUNTIME DIRECTORY
     elif [[ $2 = *,* ]]; then
         name=${2#*,}
         name=${name%,@*}
-        if [ -n "$(other_postgres_versions "$2")" ]; then
+        if needs_postgres_context "$2"; then
             # shellcheck disable=SC2086 # one word for each package
             put_postgres_context "$(image_of "$1" "${2%%,*}")" "$2" "$3" ${name//,/ }
             return
@@ -393,10 +398,14 @@ put_context() { # run|build RUNTIME DIRECTORY
     esac
     cp "$folder/Dockerfile.$1" "$3/Dockerfile"
     if [ "$1" = run ] && is_official "$suite"; then
-        parent=$(in_registry "$suite") folders+=("$here/base")
+        folders+=("$here/base")
         # What run-base adds to Debian comes before what is the language's own.
         { cat "$here/base/Dockerfile.run"; sed '/^FROM/d' "$folder/Dockerfile.run"; } >"$3/Dockerfile"
-        has_official "$parent" "$version" || instead_of_official "$parent" "$language" "$version" "$3"
+        if has_parent "$suite" "$official_pull_seconds"; then
+            parent=$pulled
+        else
+            instead_of_official "$suite" "$language" "$version" "$3"
+        fi
     fi
     # As text, since older engines know no variables before FROM.
     sed -i -e "s|@PARENT@|$parent|" -e "s|@VERSION@|$version|g" "$3/Dockerfile"

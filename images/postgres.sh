@@ -4,6 +4,8 @@
 
 : "${docker:?}" "${work:?}"
 readonly debian_postgres=17
+# No package: a service that has run on the repository's extensions, which are newer than Debian's, stays on them.
+readonly wants_repository=pgdg-repository
 # Debian's package has the repository's address and key.
 readonly add_postgres_repository='/pontoon/add-packages postgresql-common postgresql-client &&
     /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y'
@@ -12,6 +14,10 @@ readonly add_postgres_repository='/pontoon/add-packages postgresql-common postgr
 other_postgres_versions() { # RUNTIME
     [ "${1%%,*}" = procfile-13 ] || return 0
     tr , '\n' <<<"$1" | sed -En "/-$debian_postgres\$/d; s/^postgresql-([0-9]+)\$/\\1/p"
+}
+
+needs_postgres_context() { # RUNTIME
+    [ -n "$(other_postgres_versions "$1")" ] || [[ $1, = procfile-13,*"$wants_repository",* ]]
 }
 
 # As a build, so that it uses the same proxy, and the image can take its first step from the cache.
@@ -36,11 +42,19 @@ conda_postgres_packages() { # VERSION PACKAGE...
 
 # Writes the Dockerfile. Both sources put a version's programs into /usr/lib/postgresql/VERSION/bin.
 put_postgres_context() { # PARENT RUNTIME DIRECTORY PACKAGE...
-    local version wanted head="FROM $1"$'\nUSER root' packages=("${@:4}") versions
+    local version wanted head="FROM $1"$'\nUSER root' packages versions
     local with_repository="$head"$'\n'"RUN ${add_postgres_repository//$'\n'/}"
     mapfile -t versions < <(other_postgres_versions "$2")
-    if reaches_postgres_repository "$with_repository" "${versions[0]}"; then
+    mapfile -t packages < <(printf '%s\n' "${@:4}" | grep -vx $wants_repository)
+    if reaches_postgres_repository "$with_repository" "${versions[0]:-$debian_postgres}"; then
         printf '%s\nRUN /pontoon/add-packages %s # %s\n' "$with_repository" "${packages[*]}" "$2" >"$3/Dockerfile"
+    elif [ ${#versions[@]} = 0 ]; then
+        # A host that takes other versions from conda-forge has run Debian's version since the upgrade.
+        command -v micromamba >/dev/null ||
+            die "PostgreSQL's repository cannot be reached, and Debian's extensions are older than those of this" \
+                "database. Let this host reach it"
+        say "PostgreSQL's repository cannot be reached; falling back to Debian"
+        printf '%s\nRUN /pontoon/add-packages %s # %s\n' "$head" "${packages[*]}" "$2" >"$3/Dockerfile"
     else
         command -v micromamba >/dev/null ||
             die "PostgreSQL's repository cannot be reached, and Debian has only version $debian_postgres. Let this" \

@@ -5,7 +5,7 @@
 # empty, the Dockerfile installs the language itself.
 
 readonly conda_seconds=900
-: "${docker:?}" "${work:?}" "${official_pull_seconds:?}"
+: "${docker:?}" "${work:?}" "${official_pull_seconds:?}" "${pulled?}" "${not_pulled?}" "${pull_advice?}"
 
 # Prints the makers' image and the folder in it; nothing if this kind of image needs no toolchain.
 makers_image() { # run|build RUNTIME VERSION
@@ -31,23 +31,6 @@ conda_package() { # run|build RUNTIME VERSION
     esac
 }
 
-# Prints the name to pull. False for .NET without a registry: on Docker Hub, its names are not its makers'.
-in_registry() { # IMAGE
-    local registry=${PONTOON_IMAGE_REGISTRY-}
-    if [[ $1 = dotnet/* ]]; then
-        registry=${PONTOON_DOTNET_REGISTRY-}
-        [ -n "$registry" ] || return 1
-    fi
-    echo "${registry:+$registry/}$1"
-}
-
-# Always asks for the newest patch, but makes do with the image that is here.
-pull() { # IMAGE LOG
-    say "pulling $1"
-    timeout "$official_pull_seconds" "$docker" pull --quiet "$1" >"$2" 2>&1 ||
-        "$docker" image inspect "$1" >/dev/null 2>&1
-}
-
 copy_from_image() { # IMAGE FOLDER TO
     local container status=0
     container=$("$docker" create "$1" true)
@@ -65,8 +48,9 @@ copy_from_conda_forge() { # PACKAGES FOLDER_IN_IMAGE TO
     HOME=$home timeout $conda_seconds micromamba create --yes --always-copy --override-channels --channel conda-forge \
         --prefix "$prefix" --relocate-prefix "$2" "${specs[@]}" >"$prefix.log" 2>&1 </dev/null || {
         show_end "$prefix.log"
-        die "neither its makers' image nor conda-forge gave $1 ($(tail -n 1 "$prefix.log")). Ask for another" \
-            "version, or let this host reach the registry"
+        die "neither its makers' image nor conda-forge gave $1" \
+            "(${not_pulled:+$not_pulled; }conda-forge: $(tail -n 1 "$prefix.log"))." \
+            "${pull_advice:-Ask for another version}"
     }
     case $1 in
         # The rest is libraries that Debian has, too.
@@ -78,13 +62,12 @@ copy_from_conda_forge() { # PACKAGES FOLDER_IN_IMAGE TO
 }
 
 put_toolchain() { # run|build RUNTIME VERSION TO
-    local image folder package log=$4.log target=/opt/${2%%-*}
+    local image folder package target=/opt/${2%%-*}
     read -r image folder < <(makers_image "$@") || { mkdir "$4"; return; }
     package=$(conda_package "$@")
     [ "$1-$target" != build-/opt/java ] || target=/opt/jdk
-    echo "PONTOON_DOTNET_REGISTRY does not name its registry" >"$log"
-    if image=$(in_registry "$image") && pull "$image" "$log"; then
-        copy_from_image "$image" "$folder" "$4"
+    if pull "$image" "$official_pull_seconds"; then
+        copy_from_image "$pulled" "$folder" "$4"
     elif [ -z "$package" ]; then
         say "the makers' image of $2 cannot be pulled; doing without a registry"
         mkdir "$4"
@@ -92,8 +75,8 @@ put_toolchain() { # run|build RUNTIME VERSION TO
         say "the makers' image of $2 cannot be pulled; falling back to conda-forge"
         copy_from_conda_forge "$package" "$target" "$4"
     else
-        die "the makers' image of $2 cannot be pulled ($(tail -n 1 "$log")). Let this host reach its registry, or" \
-            "install micromamba to take $2 from conda-forge"
+        die "$image cannot be pulled ($not_pulled). $pull_advice. With micromamba on this host, $2 would come from" \
+            conda-forge
     fi
     # Other programs would hide Debian's.
     [[ $2 != node-* ]] || find "$4/bin" -mindepth 1 ! -name node ! -name npm ! -name npx ! -name corepack -delete

@@ -9,9 +9,7 @@ use std::time::{Duration, Instant};
 use pontoon_enrol::{RenewalRequests, apply_trust};
 use pontoon_kit::{Backoff, Credentials};
 use pontoon_model::epoch::{epoch_of, is_former};
-use pontoon_model::{
-    Architecture, Assignment, BuildId, HostClone, HostFacts, HostName, ServoId, ServoReport, ServoSpec,
-};
+use pontoon_model::{Architecture, Assignment, BuildId, HostClone, HostFacts, HostName, ServoId, ServoReport};
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, BuildReport, Heartbeat, HostUsage, KnownControllers, Purpose,
     TunnelRequest, session,
@@ -331,8 +329,7 @@ impl Open<'_> {
                 if is_former(assignment.generation, known) {
                     return Some(outdated_cluster(assignment.generation, known));
                 }
-                let runtimes = assignment.servos.iter().map(ServoSpec::runtime).filter(|runtime| !runtime.is_image());
-                self.session.assigned_runtimes.send_replace(Some(runtimes.collect()));
+                self.session.assigned_runtimes.send_replace(Some(base_images::assigned(&assignment.servos)));
                 self.session.assigned_tags.send_replace(image_tags::of(&assignment));
                 if self.session.assignments.send(assignment).await.is_err() {
                     return Some("the agent is stopping".into());

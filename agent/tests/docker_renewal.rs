@@ -46,7 +46,7 @@ async fn an_old_image_is_renewed_while_it_is_used_and_removed_five_weeks_later()
     let Some(()) = docker_or_skip() else { return };
     let (place, cluster) = (tempfile::tempdir().unwrap(), format!("renewal{}", std::process::id()));
     let (builder, calls) = (place.path().join("builder"), place.path().join("calls"));
-    fs::write(&builder, format!("#!/bin/sh\necho \"$@\" >>{}\n", calls.display())).unwrap();
+    fs::write(&builder, format!("#!/bin/sh\necho \"$@\" $DOCKER_AUTH_CONFIG >>{}\n", calls.display())).unwrap();
     fs::set_permissions(&builder, Permissions::from_mode(0o755)).unwrap();
     let runtime = Runtime::new("static", std::slice::from_ref(&cluster));
     load_old_image(&runtime.run_image(), place.path());
@@ -67,15 +67,16 @@ async fn an_old_image_is_renewed_while_it_is_used_and_removed_five_weeks_later()
     };
     let engine = DockerRuntime::connect(settings).await.unwrap();
     let exists = || !docker(&["images", "--quiet", &runtime.run_image()]).is_empty();
+    let logins = r#"{"auths":{"a.example":{"auth":"bWU6YTpi"}}}"#;
 
-    engine.maintain_base_images(vec![runtime.clone()], false).await.unwrap();
+    engine.maintain_base_images([(runtime.clone(), Some(logins.to_owned()))].into(), false).await.unwrap();
     let (renewed, is_kept) = (fs::read_to_string(&calls).unwrap_or_default(), exists());
     let record = folder("caches").join("base-images").join(runtime.run_image().replace('/', "-"));
     File::open(record).unwrap().set_modified(SystemTime::now() - Duration::from_hours(36 * 24)).unwrap();
-    engine.maintain_base_images(Vec::new(), false).await.unwrap();
+    engine.maintain_base_images([].into(), false).await.unwrap();
     engine.leave(true).await.unwrap();
 
-    assert_eq!(renewed, format!("image build --runtime {runtime} --run-only --renew\n"));
+    assert_eq!(renewed, format!("image build --runtime {runtime} --run-only --renew {logins}\n"));
     assert_eq!((is_kept, exists()), (true, false));
     assert_eq!(fs::read_to_string(&calls).unwrap(), renewed);
 }

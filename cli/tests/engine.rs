@@ -126,6 +126,55 @@ fn the_last_line_of_images_build_has_the_cause_because_agents_report_only_that()
     assert!(last.ends_with("debootstrap failed: E: tar failed tar: su: Cannot change mode"), "{stderr}");
 }
 
+/// Builds with a Docker that every registry refuses, and that has only the image in `HAS`. Returns the pulls, each with
+/// its login, and the last line.
+fn refused_pulls(runtime: &str, variables: &[(&str, &str)]) -> (Vec<String>, String) {
+    let folder = tempfile::tempdir().unwrap();
+    let docker = r#"for last; do :; done
+        case "$*" in
+        version*) echo 26.1.5 1.45;;
+        --config*pull*) echo "$last $(cat "$2/config.json")" >>"$HOME/pulls"; echo unauthorized; exit 1;;
+        pull*) echo "$last$DOCKER_AUTH_CONFIG" >>"$HOME/pulls"; echo "toomanyrequests for $last"; exit 1;;
+        'image inspect'*Id*) [ "$last" = "$HAS" ];;
+        'image inspect'*) exit 1;;
+        esac"#;
+    for (name, script) in [("docker", docker), ("debootstrap", "exit 1"), ("sudo", r#"shift; exec "$@""#)] {
+        fs::write(folder.path().join(name), format!("#!/bin/sh\n{script}\n")).unwrap();
+        fs::set_permissions(folder.path().join(name), fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    // It would otherwise fetch the language from conda-forge.
+    std::os::unix::fs::symlink("/bin/false", folder.path().join("micromamba")).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pontoon"));
+    command.args(["image", "build", "--run-only", "--runtime", runtime]).env_clear().env("HOME", folder.path());
+    command.env("PATH", format!("{}:/usr/bin:/bin", folder.path().display()));
+    let output = command.env("PONTOON_DEBIAN_MIRROR", "file:///nowhere").envs(variables.to_vec()).output().unwrap();
+    let pulls = fs::read_to_string(folder.path().join("pulls")).unwrap_or_default();
+    let last = String::from_utf8_lossy(&output.stderr).lines().last().unwrap_or_default().to_owned();
+    (pulls.lines().map(str::to_owned).collect(), last)
+}
+
+#[test]
+fn official_images_are_tried_with_the_login_then_without_and_in_mirrors() {
+    let login = r#"{"auths":{"https://index.docker.io/v1/":{"auth":"bWU6YTpi"}}}"#;
+    let (pulls, error) = refused_pulls("procfile", &[("DOCKER_AUTH_CONFIG", login)]);
+    let names = ["", "public.ecr.aws/docker/library/", "mirror.gcr.io/library/"];
+    let names = names.map(|mirror| format!("{mirror}debian:bookworm-slim"));
+    assert_eq!(pulls, [&[format!("debian:bookworm-slim {login}")], &names[..]].concat());
+    for part in
+        ["login: unauthorized", "mirror.gcr.io: toomanyrequests", "pontoon registry login", "debootstrap failed"]
+    {
+        assert!(error.contains(part), "{error}");
+    }
+}
+
+#[test]
+fn a_registry_of_the_admin_is_the_only_one_and_dotnet_has_its_own() {
+    let own = ("PONTOON_IMAGE_REGISTRY", "own.example");
+    assert_eq!(refused_pulls("procfile", &[own]).0, ["own.example/debian:bookworm-slim"]);
+    let (pulls, _) = refused_pulls("dotnet-10.0", &[own, ("HAS", "debian:trixie-slim")]);
+    assert_eq!(pulls, ["mcr.microsoft.com/dotnet/aspnet:10.0"]);
+}
+
 /// The packages use this template, too.
 #[test]
 fn the_agents_unit_allows_what_debootstrap_needs() {

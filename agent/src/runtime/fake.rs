@@ -215,7 +215,11 @@ impl Runtime for FakeRuntime {
         Box::pin(std::future::ready(*self.inner().missing_image.borrow() == Some(spec.runtime())))
     }
 
-    fn provide_base_image(&self, of: pontoon_model::Runtime) -> BoxFuture<'_, Result<(), RuntimeError>> {
+    fn provide_base_image(
+        &self,
+        of: pontoon_model::Runtime,
+        _logins: Option<&str>,
+    ) -> BoxFuture<'_, Result<(), RuntimeError>> {
         self.inner().calls.push(format!("provide {of}"));
         let mut missing = self.inner().missing_image.subscribe();
         Box::pin(async move {

@@ -17,6 +17,7 @@ pub mod written;
 pub(crate) use last_lines::last_lines;
 pub use own_network::{Openings, OwnNetwork};
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -37,6 +38,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::bundles::blobs::Blobs;
 pub use crate::host::disk::DiskSpace;
+
+/// Each with the registry logins of an app that uses it, if one has any.
+pub type RuntimesInUse = BTreeMap<pontoon_model::Runtime, Option<String>>;
+
+/// The registry logins among an app's variables.
+pub(crate) fn logins_in(env: &BTreeMap<String, String>) -> Option<&str> {
+    env.get(BuildSpec::REGISTRY_LOGINS).map(String::as_str)
+}
 
 /// A servo that a runtime has found on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -278,18 +287,19 @@ pub trait Runtime: Send + Sync + 'static {
         Box::pin(std::future::ready(false))
     }
 
-    /// Builds the image that apps of this runtime run in, unless it exists. That takes minutes.
-    fn provide_base_image(&self, _of: pontoon_model::Runtime) -> BoxFuture<'_, Result<(), RuntimeError>> {
+    /// Builds the image that apps of this runtime run in, unless it exists. That takes minutes. `logins` is the value
+    /// of [`BuildSpec::REGISTRY_LOGINS`].
+    fn provide_base_image<'a>(
+        &'a self,
+        _of: pontoon_model::Runtime,
+        _logins: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
     /// Renews the base images that are a week old, and removes those that nothing has used for long. The runtimes `in_use` count as
     /// used now. If the disk is nearly full (`is_low`), it renews nothing and removes more.
-    fn maintain_base_images(
-        &self,
-        _in_use: Vec<pontoon_model::Runtime>,
-        _is_low: bool,
-    ) -> BoxFuture<'_, Result<(), RuntimeError>> {
+    fn maintain_base_images(&self, _in_use: RuntimesInUse, _is_low: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 

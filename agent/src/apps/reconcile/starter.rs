@@ -9,7 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc};
 use super::Note;
 use crate::apps::diff::can_overlap;
 use crate::bundles::blobs::Blobs;
-use crate::runtime::{Found, Launch, Runtime, RuntimeError};
+use crate::runtime::{Found, Launch, Runtime, RuntimeError, logins_in};
 
 /// Containers that are created in parallel. On two cores, more are not faster.
 const STARTS_AT_ONCE: usize = 4;
@@ -114,7 +114,8 @@ impl Starter {
     }
 
     async fn build_base_image(&self, spec: &ServoSpec) -> Result<(), RuntimeError> {
-        self.waiting(spec.id, WaitsFor::BaseImage, self.runtime.provide_base_image(spec.runtime())).await
+        let providing = self.runtime.provide_base_image(spec.runtime(), logins_in(&spec.env));
+        self.waiting(spec.id, WaitsFor::BaseImage, providing).await
     }
 
     async fn fetch(&self, spec: ServoSpec, prepare: Prepare) -> Result<Launch, String> {

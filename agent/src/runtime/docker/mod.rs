@@ -199,13 +199,17 @@ impl Runtime for DockerRuntime {
         Box::pin(async move { !spec.runtime().is_image() && is_missing().await })
     }
 
-    fn provide_base_image(&self, of: pontoon_model::Runtime) -> BoxFuture<'_, Result<(), RuntimeError>> {
-        Box::pin(async move { self.ensure_run_image(&of).await.map(drop) })
+    fn provide_base_image<'a>(
+        &'a self,
+        of: pontoon_model::Runtime,
+        logins: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        Box::pin(async move { self.ensure_run_image(&of, logins).await.map(drop) })
     }
 
     fn maintain_base_images(
         &self,
-        in_use: Vec<pontoon_model::Runtime>,
+        in_use: super::RuntimesInUse,
         is_low: bool,
     ) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(self.renew_and_remove_images(in_use, is_low))

@@ -31,7 +31,7 @@ use crate::runtime::docker::images::image_builder::Needed;
 use crate::runtime::docker::network::bridge::{self, PROXY_VARIABLES};
 use crate::runtime::docker::storage::caches;
 use crate::runtime::docker::{DockerRuntime, USER};
-use crate::runtime::{BuildJob, RuntimeError};
+use crate::runtime::{BuildJob, RuntimeError, logins_in};
 
 /// Where the certificates are mounted in build containers.
 const CA_INSIDE: &str = "/etc/ssl/certs/ca-certificates.crt";
@@ -134,7 +134,8 @@ impl DockerRuntime {
         let _ = job.output.send(LogLine { at, stderr: false, text }).await;
         let (image, _) = command_of(&job.spec, needed);
         let missing = |why| failed(RuntimeError::ImageMissing { image, why }.to_string());
-        self.image_builder.build(&builder_of(&job.spec), needed, Some(&job.output)).await.map_err(missing)
+        let logins = logins_in(&job.spec.env);
+        self.image_builder.build(&builder_of(&job.spec), needed, logins, Some(&job.output)).await.map_err(missing)
     }
 
     fn build_body(&self, job: &BuildJob, needed: Needed, network: &str) -> ContainerCreateBody {

@@ -17,7 +17,7 @@ use super::image::{REPOSITORY, RUN_IMAGE_BUILT_LABEL, RUN_IMAGE_LABEL, built_at,
 use super::image_builder::Needed;
 use crate::runtime::docker::DockerRuntime;
 use crate::runtime::docker::engine::{status, unreachable};
-use crate::runtime::{Launch, RuntimeError};
+use crate::runtime::{Launch, RuntimeError, logins_in};
 
 /// How long an image on a replaced run image is kept without a container: longer than a new servo may take to fail.
 const KEPT_FOR_RETURN: Duration = Duration::from_hours(6);
@@ -35,7 +35,7 @@ impl DockerRuntime {
         let base = match find(&self.engine, &launch.spec).await? {
             Base::Present(base) => *base,
             Base::InBundleImage(image) => return Ok(image),
-            Base::Missing => self.ensure_run_image(&launch.spec.runtime()).await?,
+            Base::Missing => self.ensure_run_image(&launch.spec.runtime(), logins_in(&launch.spec.env)).await?,
         };
         self.images.ensure(&self.engine, &self.settings, &base, launch).await
     }
@@ -43,6 +43,7 @@ impl DockerRuntime {
     pub(in crate::runtime::docker) async fn ensure_run_image(
         &self,
         runtime: &Runtime,
+        logins: Option<&str>,
     ) -> Result<ImageInspect, RuntimeError> {
         let image = runtime.run_image();
         if let Some(found) = inspect(&self.engine, &image).await? {
@@ -51,7 +52,7 @@ impl DockerRuntime {
         // Many servos may wait for the same image.
         let _alone = self.images.building_base.lock().await;
         if inspect(&self.engine, &image).await?.is_none() {
-            let built = self.image_builder.build(runtime, Needed::RunImage, None).await;
+            let built = self.image_builder.build(runtime, Needed::RunImage, logins, None).await;
             built.map_err(|why| RuntimeError::ImageMissing { image: image.clone(), why })?;
         }
         self.engine.inspect_image(&image, None::<InspectImageOptions>).await.map_err(unreachable)

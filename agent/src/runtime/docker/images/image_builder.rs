@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use pontoon_kit::clock;
 use pontoon_kit::program::{self, ProgramError};
-use pontoon_model::{Runtime, Timestamp};
+use pontoon_model::{BuildSpec, Runtime, Timestamp};
 use pontoon_proto::LogLine;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::unix::pipe;
 use tokio::process::Command;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::timeout;
+
+use super::logins::Logins;
 
 /// This usually takes some minutes, on a Raspberry Pi with a slow SD card about 15.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -35,24 +37,27 @@ impl ImageBuilder {
     }
 
     /// Builds the images of `runtime` unless they exist, and sends what it is doing to `progress`. The error says why this failed.
+    /// `logins` is the value of [`BuildSpec::REGISTRY_LOGINS`] of an app that needs them.
     pub(in crate::runtime::docker) async fn build(
         &self,
         runtime: &Runtime,
         needed: Needed,
+        logins: Option<&str>,
         progress: Option<&mpsc::Sender<LogLine>>,
     ) -> Result<(), String> {
-        self.run(runtime, needed, None, progress).await
+        self.run(runtime, needed, logins, None, progress).await
     }
 
     /// Builds them again, with the newest packages. The old ones stay in use until then.
-    pub(super) async fn renew(&self, runtime: &Runtime, needed: Needed) -> Result<(), String> {
-        self.run(runtime, needed, Some("--renew"), None).await
+    pub(super) async fn renew(&self, runtime: &Runtime, needed: Needed, logins: Option<&str>) -> Result<(), String> {
+        self.run(runtime, needed, logins, Some("--renew"), None).await
     }
 
     async fn run(
         &self,
         runtime: &Runtime,
         needed: Needed,
+        logins: Option<&str>,
         option: Option<&str>,
         progress: Option<&mpsc::Sender<LogLine>>,
     ) -> Result<(), String> {
@@ -64,6 +69,9 @@ impl ImageBuilder {
         let mut command = Command::new(path);
         command.args(["image", "build", "--runtime", &runtime.to_string()]);
         command.args((needed == Needed::RunImage).then_some("--run-only")).args(option);
+        // The images are shared and need no login, so one app's invalid variable must not hold them up.
+        let config = Logins::parse(logins).ok().and_then(|logins| logins.to_config());
+        command.envs(config.map(|config| (BuildSpec::REGISTRY_LOGINS, config)));
         // The command has a copy of the pipe's end, so it must be dropped before the reader sees the end.
         let running = async move { program::run_with_output(&mut command, writer.into(), BUILD_TIMEOUT).await };
         let (result, _) = tokio::join!(running, timeout(BUILD_TIMEOUT, relay(reader, progress)));
@@ -97,11 +105,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_error_contains_the_last_line_of_the_failed_build() {
+    async fn the_build_gets_only_the_logins_and_the_error_has_its_last_line() {
         let folder = tempfile::tempdir().unwrap();
         let program = folder.path().join("builder");
         let script = format!(
-            "#!/bin/sh\necho \"$@\" | tee {}/asked\necho 'no space left' >&2\nexit 1\n",
+            "#!/bin/sh\necho \"$@\" $DOCKER_AUTH_CONFIG | tee {}/asked\necho 'no space left' >&2\nexit 1\n",
             folder.path().display()
         );
         // Written by another process: if this one forked while the file is open for writing, it could not be run.
@@ -114,14 +122,18 @@ mod tests {
         std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
         let (builder, python) = (ImageBuilder::new(Some(program)), Language::Python.into());
         let (progress, mut lines) = mpsc::channel(1);
-        builder.build(&python, Needed::RunImage, Some(&progress)).await.unwrap_err();
-        assert_eq!(lines.try_recv().unwrap().text.trim(), "image build --runtime python --run-only");
-        let why = builder.build(&python, Needed::BothImages, None).await.unwrap_err();
+        let logins = r#"{"auths":{"a.example":{"auth":"bWU6YTpi"}},"credsStore":"any-program"}"#;
+        builder.build(&python, Needed::RunImage, Some(logins), Some(&progress)).await.unwrap_err();
+        assert_eq!(
+            lines.try_recv().unwrap().text.trim(),
+            r#"image build --runtime python --run-only {"auths":{"a.example":{"auth":"bWU6YTpi"}}}"#
+        );
+        let why = builder.build(&python, Needed::BothImages, Some("not JSON"), None).await.unwrap_err();
         assert!(why.contains("no space left"), "{why}");
         assert_eq!(std::fs::read_to_string(folder.path().join("asked")).unwrap(), "image build --runtime python\n");
         assert!(
             ImageBuilder::new(None)
-                .build(&python, Needed::RunImage, None)
+                .build(&python, Needed::RunImage, None, None)
                 .await
                 .unwrap_err()
                 .contains("pontoon image build")

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use data_encoding::BASE64;
 use pontoon_model::{BuildSpec, CollectMap};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, json};
 
 /// By the names of the registries in Docker's configuration.
 #[derive(Default, Serialize)]
@@ -37,6 +38,14 @@ impl Logins {
             Some((registry, Login { username: username.into(), password: password.into() }))
         };
         config.auths.into_iter().map(|given| login(given).ok_or_else(wrong)).try_collect_map().map(Self)
+    }
+
+    /// As a `config.json` for the command `docker`. It has only the logins: other keys of an app's variable could name
+    /// programs for that command to run.
+    pub(super) fn to_config(&self) -> Option<String> {
+        let encoded = |Login { username, password }: &Login| BASE64.encode(format!("{username}:{password}").as_bytes());
+        let auths = self.0.iter().map(|(registry, login)| (registry.clone(), json!({ "auth": encoded(login) })));
+        (!self.0.is_empty()).then(|| json!({ "auths": Map::from_iter(auths) }).to_string())
     }
 
     /// A name in the configuration may be a URL.

@@ -6,22 +6,25 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bollard::query_parameters::{ListImagesOptionsBuilder, PruneImagesOptionsBuilder, RemoveImageOptions};
+use bollard::Docker;
+use bollard::query_parameters::{ListImagesOptionsBuilder, RemoveImageOptions};
 use pontoon_kit::clock;
 use pontoon_model::Runtime;
 
 use super::base_image::inspect;
 use super::image::built_at;
 use super::image_builder::Needed;
-use crate::runtime::RuntimeError;
 use crate::runtime::docker::engine::{describe, unreachable};
 use crate::runtime::docker::{DockerRuntime, DockerSettings};
+use crate::runtime::{RuntimeError, RuntimesInUse};
 
 const RENEWED_AFTER: Duration = Duration::from_hours(7 * 24);
 /// Long enough for a monthly job.
 const UNUSED_KEPT: Duration = Duration::from_hours(35 * 24);
 /// The same while the disk is nearly full: longer than a build and its deployment.
 const UNUSED_KEPT_IF_LOW: Duration = Duration::from_hours(1);
+/// Younger images without a name may be steps of a build.
+const NAMELESS_KEPT: Duration = Duration::from_hours(24);
 /// Set by `images/build.sh`.
 const RECIPE_LABEL: &str = "pontoon.recipe";
 
@@ -56,12 +59,12 @@ pub(in crate::runtime::docker) fn note_use(settings: &DockerSettings, runtime: &
 impl DockerRuntime {
     pub(in crate::runtime::docker) async fn renew_and_remove_images(
         &self,
-        in_use: Vec<Runtime>,
+        in_use: RuntimesInUse,
         is_low: bool,
     ) -> Result<(), RuntimeError> {
-        in_use.iter().for_each(|runtime| note_use(&self.settings, runtime));
+        in_use.keys().for_each(|runtime| note_use(&self.settings, runtime));
         let mut images = self.base_images().await?;
-        for image in images.iter_mut().filter(|image| in_use.iter().any(|runtime| is_of(image, runtime))) {
+        for image in images.iter_mut().filter(|image| in_use.keys().any(|runtime| is_of(image, runtime))) {
             // A full disk may have refused its record.
             image.unused_for = Duration::ZERO;
         }
@@ -73,16 +76,15 @@ impl DockerRuntime {
             // One that a container of somebody else uses is tried again when its new record is old.
             let _ = fs::remove_file(record_of(&self.settings, image));
         }
-        // What a renewal has replaced has no name any more. Younger ones may be steps of a build.
-        let filters =
-            HashMap::from([("dangling", vec!["true"]), ("label", vec![RECIPE_LABEL]), ("until", vec!["24h"])]);
-        let options = PruneImagesOptionsBuilder::default().filters(&filters).build();
-        self.engine.prune_images(Some(options)).await.map_err(unreachable)?;
+        remove_replaced(&self.engine).await?;
 
         let mut renewed = Ok(());
         for (runtime, needed) in to_renew(&images).into_iter().filter(|_| !is_low) {
             let failed = |why| RuntimeError::Build(format!("cannot renew the images of {runtime}: {why}"));
-            renewed = renewed.and(self.image_builder.renew(runtime, needed).await.map_err(failed));
+            // By name: that of a build may have a Node.js that its servos lack.
+            let logins =
+                in_use.iter().find_map(|(used, logins)| logins.as_deref().filter(|_| used.name() == runtime.name()));
+            renewed = renewed.and(self.image_builder.renew(runtime, needed, logins).await.map_err(failed));
         }
         renewed
     }
@@ -112,6 +114,22 @@ impl DockerRuntime {
     }
 }
 
+/// What a renewal has replaced has no name any more. Not with a prune: on containerd's image store, that also ends the
+/// leases of the builds and pulls that are under way, whatever its filters are, and they fail.
+async fn remove_replaced(engine: &Docker) -> Result<(), RuntimeError> {
+    let filters = HashMap::from([("dangling", vec!["true"]), ("label", vec![RECIPE_LABEL])]);
+    let options = ListImagesOptionsBuilder::default().filters(&filters).build();
+    let made_before = (clock::unix_millis() / 1000).saturating_sub(NAMELESS_KEPT.as_secs());
+    let nameless = engine.list_images(Some(options)).await.map_err(unreachable)?;
+    for image in nameless.iter().filter(|image| image.created.unsigned_abs() < made_before) {
+        // Docker refuses one that a container or another image uses.
+        if let Err(error) = engine.remove_image(&image.id, None::<RemoveImageOptions>, None).await {
+            tracing::debug!(image = image.id, why = describe(&error), "cannot remove a replaced base image");
+        }
+    }
+    Ok(())
+}
+
 fn is_of(image: &Image, runtime: &Runtime) -> bool {
     image.name == runtime.run_image() || image.name == runtime.build_image()
 }
@@ -138,7 +156,30 @@ fn to_renew(images: &[Image]) -> BTreeMap<&Runtime, Needed> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use bollard::models::ImageSummary;
+    use serde_json::json;
+
     use super::*;
+    use crate::runtime::docker::engine::mock::MockEngine;
+
+    #[tokio::test]
+    async fn replaced_images_are_removed_one_by_one_since_a_prune_would_fail_running_builds() {
+        let asked: Arc<Mutex<Vec<String>>> = Arc::default();
+        let (log, now) = (Arc::clone(&asked), (clock::unix_millis() / 1000).cast_signed());
+        let engine = MockEngine::start(move |_, path| {
+            log.lock().unwrap().push(path.split('?').next().unwrap().to_owned());
+            let image = |id: &str, created| ImageSummary { id: id.into(), created, ..ImageSummary::default() };
+            match path.starts_with("/images/json") {
+                true => (200, json!([image("used", 1), image("step", now), image("old", 1)])),
+                false if path.contains("used") => (409, json!({ "message": "in use" })),
+                false => (200, json!([])),
+            }
+        });
+        remove_replaced(&engine.client()).await.unwrap();
+        assert_eq!(*asked.lock().unwrap(), ["/images/json", "/images/used", "/images/old"]);
+    }
 
     /// `layers` has a letter for each.
     fn image(name: &str, layers: &str, age_days: u64, unused_days: u64) -> Image {

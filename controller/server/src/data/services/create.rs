@@ -16,7 +16,7 @@ use pontoon_model::accounts::Role;
 use pontoon_model::operations::{Backup, Step};
 use pontoon_model::{AppName, Digest, HostName, Layout, Link, MemoryBytes, ProjectName, ServiceSettings, ServiceSetup};
 
-use super::recipes::{Additions, Recipe, extension_packages};
+use super::recipes::{Additions, Recipe, extension_packages, needs_postgres_repository};
 use super::{credentials_of, find, random_password, runtime_of, settings_of, state_of};
 use crate::apps::scale::set_scale;
 use crate::apps::{env, membership};
@@ -374,6 +374,8 @@ async fn parts(store: &BlobStore, state: &State, body: &CreateService) -> ApiRes
                 packages: saved.into_iter().flat_map(extension_packages).cloned().collect(),
                 version,
                 revision: Some(ServiceSettings::REVISION),
+                needs_repository: saved
+                    .is_some_and(|saved| needs_postgres_repository(state.feature_level(), &saved.packages)),
             };
             additions.add_extensions(kind, &body.extensions).map_err(ApiError::invalid)?;
             Some(Recipe::of(kind).store(store, &additions).await?)

@@ -9,6 +9,7 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::data::services::Kind;
+use pontoon_core::level;
 use pontoon_model::{Digest, Failover, PostgresVersion, ServiceSettings, ServiceSetup};
 
 use crate::blobs::BlobStore;
@@ -21,6 +22,9 @@ const UNMARKED: [&str; 4] = ["659e7f23d484", "60c83b509abd", "f85ebeff6961", "23
 /// In bytes; more than any file of a recipe has.
 const MAX_FILE: u64 = 64 * 1024;
 
+/// Among the packages, it makes `images/postgres.sh` take Debian's version, too, from PostgreSQL's repository.
+const POSTGRES_REPOSITORY: &str = "pgdg-repository";
+
 /// What differs between the services of one kind.
 #[derive(Debug, Default)]
 pub(crate) struct Additions {
@@ -32,6 +36,8 @@ pub(crate) struct Additions {
     /// All packages of PostgreSQL are taken for this one.
     pub(crate) version: Option<PostgresVersion>,
     pub(crate) revision: Option<u32>,
+    /// See [`needs_postgres_repository`].
+    pub(crate) needs_repository: bool,
 }
 
 impl Additions {
@@ -58,7 +64,9 @@ impl Additions {
 
     fn applied_to(&self, manifest: &str) -> String {
         let version = self.version.unwrap_or(PostgresVersion::DEFAULT);
-        let packages: String = self.packages.iter().map(|name| format!("{:?}, ", version.counterpart(name))).collect();
+        let repository = (self.needs_repository && version == PostgresVersion::DEFAULT).then_some(POSTGRES_REPOSITORY);
+        let packages = self.packages.iter().map(String::as_str).chain(repository);
+        let packages: String = packages.map(|name| format!("{:?}, ", version.counterpart(name))).collect();
         let manifest = manifest.replace("postgresql-17", &format!("postgresql-{version}"));
         let revision = self.revision.map(|number| format!("revision = {number}\n")).unwrap_or_default();
         let manifest = manifest.replacen("[service]\n", &format!("[service]\n{revision}"), 1);
@@ -69,6 +77,20 @@ impl Additions {
         let manifest = manifest.replacen("[volumes]\n", &format!("[volumes]\n{replica}"), 1);
         manifest.replacen("[build]\n", &format!("[build]\n{refresh}"), 1)
     }
+}
+
+/// Whether data that a server with these packages has had must stay on PostgreSQL's repository. Its extensions are
+/// newer than Debian's, and cannot be downgraded.
+pub(super) fn needs_postgres_repository<'a>(
+    feature_level: u32,
+    packages: impl IntoIterator<Item = &'a String>,
+) -> bool {
+    let is_from_there = |name: &String| {
+        let version = PostgresVersion::split(name).map(|(version, _)| version);
+        name == POSTGRES_REPOSITORY || version.is_some_and(|version| version != PostgresVersion::DEFAULT)
+    };
+    // Earlier agents would look for a package of that name.
+    feature_level >= level::SAFE_DEFAULTS && packages.into_iter().any(is_from_there)
 }
 
 /// The other packages of an adapted recipe may not exist for the built-in one.
@@ -203,6 +225,26 @@ mod tests {
         for kernel in ["6.19.0", "7.0.0-14-generic", "10.1.2"] {
             assert_eq!(tunables_of_mongodb(kernel), "glibc.pthread.rseq=1\n", "{kernel}");
         }
+    }
+
+    #[test]
+    fn a_service_that_was_upgraded_to_debians_version_stays_on_postgresqls_repository() {
+        let updated = |feature_level, packages: &str, version| {
+            let packages = Vec::from_iter(packages.split(',').map(str::to_owned));
+            let needs_repository = needs_postgres_repository(feature_level, &packages);
+            let version = Some(PostgresVersion(version));
+            let additions = Additions { packages, needs_repository, version, ..Additions::default() };
+            let source = Recipe::of(Kind::named("postgres").unwrap()).pack(&additions).unwrap();
+            let runtime = detect(&inspect(&source[..]).unwrap(), &Default::default()).unwrap().settings.runtime;
+            Vec::from_iter(runtime.unwrap().packages()).join(",")
+        };
+        let (level, of_debian) = (level::SAFE_DEFAULTS, "locales-all,postgresql-17,postgresql-17-pgvector");
+        let upgraded = updated(level, "postgresql-16", 17);
+        assert_eq!(upgraded, "locales-all,pgdg-repository,postgresql-17,postgresql-17-pgvector");
+        assert_eq!(updated(level, &upgraded, 17), upgraded);
+        assert_eq!(updated(level, of_debian, 17), of_debian);
+        assert_eq!(updated(level, "postgresql-16", 16), of_debian.replace("17", "16"));
+        assert_eq!(updated(level - 1, "postgresql-16", 17), of_debian);
     }
 
     #[test]

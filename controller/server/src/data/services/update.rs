@@ -8,7 +8,7 @@ use pontoon_kit::clock;
 use pontoon_model::operations::{ServiceUpdate, Step};
 use pontoon_model::{AppName, Failover, Runtime, ServiceSettings};
 
-use super::recipes::{Additions, Recipe, is_built_in, is_bundle_built_in};
+use super::recipes::{Additions, Recipe, is_built_in, is_bundle_built_in, needs_postgres_repository};
 use super::{random_password, runtime_of, settings_of, variable_of};
 use crate::apps::env;
 use crate::builds::start::Builder;
@@ -57,8 +57,10 @@ pub(crate) async fn commands(
     let runtime = runtime_of(state, name);
     // By the hour, so that services that are updated together share their images.
     let now = clock::rfc3339(clock::unix_millis() / 1000)[.."2026-12-24T18".len()].replace('T', "-");
+    let packages = Vec::from_iter(runtime.into_iter().flat_map(Runtime::packages).map(str::to_owned));
     let mut additions = Additions {
-        packages: runtime.into_iter().flat_map(Runtime::packages).map(str::to_owned).collect(),
+        needs_repository: needs_postgres_repository(state.feature_level(), &packages),
+        packages,
         refresh: if how.refresh { Some(now) } else { runtime.and_then(Runtime::refresh).map(str::to_owned) },
         replica,
         version: state.postgres_version(name),
