@@ -45,6 +45,26 @@ impl Dockerfile {
         Ok(images)
     }
 
+    /// Replaces the names of images in `FROM` and `COPY --from`, after [`Self::pin_images`].
+    pub fn rename_images(&mut self, names: &BTreeMap<String, String>) {
+        let mut names = names.clone();
+        for instruction in &mut self.instructions {
+            for flag in &mut instruction.flags {
+                if let Some(other) = flag.strip_prefix("--from=").and_then(|name| names.get(name)) {
+                    *flag = format!("--from={other}");
+                }
+            }
+            let (image, rest) = split(&instruction.rest);
+            if let Some(other) = names.get(image).filter(|_| instruction.name == "FROM") {
+                instruction.rest = format!("{other} {rest}").trim_end().to_owned();
+            }
+            // From here on, this name means the stage.
+            if let Some(stage) = instruction.stage() {
+                names.remove(&stage.to_ascii_lowercase());
+            }
+        }
+    }
+
     /// Puts `relay` before the URL of each `ADD`, as in `RELAY/https/example.org/a.tar`, and marks its other sources as files. Returns
     /// whether there is a URL. The error begins with the number of the line.
     pub fn relay_downloads(&mut self, arguments: &BTreeMap<String, String>, relay: &str) -> Result<bool, String> {

@@ -7,6 +7,16 @@ fn old(text: &str) -> Result<ForOldEngine, String> {
 }
 
 #[test]
+fn images_are_renamed_and_stages_are_not() {
+    let text = |php: &str, node: &str| {
+        format!("FROM {node} AS node\nCOPY --from={php} a b\nFROM node\nCOPY --from=node a b\nRUN php:8\nFROM {php}\n")
+    };
+    let mut file = Dockerfile::parse(&text("php:8", "node")).unwrap();
+    file.rename_images(&["php:8", "node"].map(|name| (name.to_owned(), format!("m/{name}"))).into());
+    assert_eq!(file.to_string(), text("m/php:8", "m/node"));
+}
+
+#[test]
 fn the_text_form_keeps_the_meaning_and_the_line_numbers() {
     let same = [
         "# syntax=docker/dockerfile:1\n\nFROM --platform=$BUILDPLATFORM a\nCOPY --link --parents a b\n",

@@ -2,7 +2,7 @@
 //! [`buildkit`](super::buildkit). Older ones get an equivalent in their syntax, if possible for the
 //! [`classic`](super::classic) builder, since their BuildKit has no limits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek};
 use std::path::Path;
@@ -14,21 +14,21 @@ use flate2::read::GzDecoder;
 use futures_util::TryStreamExt;
 use pontoon_kit::dockerfile::Dockerfile;
 use pontoon_kit::{clock, text};
-use pontoon_model::{BuildSpec, Runtime};
+use pontoon_model::{BuildSpec, ImageTag, Runtime};
 use tar::{Archive, Builder, Header};
 use tempfile::NamedTempFile;
 
 use super::build::{failed, with_causes};
 use super::classic::NeedsBuildKit;
 use super::downloads::{Downloader, Relay};
-use super::recipe::{RateLimited, Recipe, say};
+use super::recipe::{NotPulled, RateLimited, Recipe, say};
 use crate::bundles::archive;
 use crate::runtime::docker::DockerRuntime;
-use crate::runtime::docker::engine::describe;
 use crate::runtime::docker::engine::socket::Failure;
+use crate::runtime::docker::engine::{describe, status};
 use crate::runtime::docker::images::image::REPOSITORY;
 use crate::runtime::docker::images::logins::Logins;
-use crate::runtime::docker::images::{own_image, tags};
+use crate::runtime::docker::images::{official, own_image, tags};
 use crate::runtime::docker::network::bridge::PROXY_VARIABLES;
 use crate::runtime::{BuildJob, RuntimeError};
 
@@ -36,6 +36,10 @@ use crate::runtime::{BuildJob, RuntimeError};
 const RECENT_API: ClientVersion = ClientVersion { major_version: 1, minor_version: 42 };
 
 const RATE_LIMIT_PAUSES: [Duration; 2] = [Duration::from_secs(15), Duration::from_secs(45)];
+
+#[derive(Debug, thiserror::Error)]
+#[error("the build lacks no official image")]
+struct NothingToMirror;
 
 impl DockerRuntime {
     /// Makes the image of an app that is one, and saves it as the bundle.
@@ -63,7 +67,7 @@ impl DockerRuntime {
     async fn build_patiently(&self, path: &str, job: &BuildJob) -> Result<String, RuntimeError> {
         let mut pauses = RATE_LIMIT_PAUSES.into_iter();
         loop {
-            let built = self.build_dockerfile(path, job).await;
+            let built = self.build_from_any_registry(path, job).await;
             let is_limited = built.as_ref().is_err_and(|error| error.is::<RateLimited>());
             let Some(pause) = pauses.next().filter(|_| is_limited) else {
                 return built.map_err(|error| match error.downcast_ref() {
@@ -75,6 +79,38 @@ impl DockerRuntime {
                 .await;
             tokio::time::sleep(pause).await;
         }
+    }
+
+    /// If a registry limits the rate of pulls, official images come from a mirror. If no mirror gives them either, the
+    /// error is that of the limit.
+    async fn build_from_any_registry(&self, path: &str, job: &BuildJob) -> Result<String, Failure> {
+        let limited = match self.build_dockerfile(path, job, None).await {
+            Err(error) if error.is::<RateLimited>() => error,
+            built => return built,
+        };
+        for mirror in official::mirrors() {
+            match self.build_dockerfile(path, job, Some(&mirror)).await {
+                Err(error) if error.is::<NothingToMirror>() => break,
+                Err(error) if error.is::<RateLimited>() || error.is::<NotPulled>() => {
+                    say(job, &format!("       {error}")).await;
+                }
+                built => return built,
+            }
+        }
+        Err(limited)
+    }
+
+    /// The names in `mirror` of the official images that this host lacks.
+    async fn missing_in(&self, mirror: &str, images: &BTreeSet<String>) -> BTreeMap<String, String> {
+        let mut names = BTreeMap::new();
+        for name in images {
+            let Some(other) = official::in_mirror(name, mirror) else { continue };
+            let found = self.engine.inspect_image(name, None::<InspectImageOptions>).await;
+            if found.is_err_and(|error| status(&error) == Some(404)) {
+                names.insert(name.clone(), other);
+            }
+        }
+        names
     }
 
     /// Whether it is the Dockerfile of `deploy --image`, with a tag that may have moved since this host has pulled it.
@@ -101,25 +137,40 @@ impl DockerRuntime {
     }
 
     /// Returns the id of the image. Docker stops the build if this future is dropped.
-    async fn build_dockerfile(&self, path: &str, job: &BuildJob) -> Result<String, Failure> {
+    async fn build_dockerfile(&self, path: &str, job: &BuildJob, mirror: Option<&str>) -> Result<String, Failure> {
         let (source, folder, name) = (job.source.clone(), self.settings.temporary.clone(), path.to_owned());
         let (context, text) = pontoon_kit::spawn_blocking(move || context(&source, &folder, &name))
             .await?
             .map_err(|error| format!("cannot read the source: {}", with_causes(&*error)))?;
-        let mut parsed = Dockerfile::parse(&text).map_err(|why| format!("{path}, {why}"))?;
+        let mut parsed = Dockerfile::parse(&text).map_err(|why| in_dockerfile(path, why))?;
         let logins = Logins::parse(job.spec.env.get(BuildSpec::REGISTRY_LOGINS).map(String::as_str))?;
         let pulls =
             job.spec.runtime().refresh().is_some() || self.is_only_pulled_tag(path, &text, &logins, job).await?;
         let recipe = Recipe { path, context, arguments: arguments(&parsed, &job.spec), logins, pulls };
-        let in_file = |why| format!("{path}, {why}");
+        let in_file = |why| in_dockerfile(path, why);
         let known = BTreeMap::from_iter(super::classic::platform_arguments().chain(recipe.arguments.clone()));
         let pinned = job.spec.pinned.as_ref().filter(|tag| !pulls && parsed.only_tag() == Some(&tag.name));
         if let Some(digest) = pinned.and_then(|tag| tag.digest.as_ref()) {
             parsed.pin_only_tag(digest);
         }
-        self.check_images(parsed.pin_images(&known).map_err(in_file)?, &recipe.logins, job.spec.wall.is_none()).await?;
-        let tag = match parsed.only_tag().filter(|_| job.spec.reports_tag) {
-            Some(name) => self.tag_for_build(name, pulls, &recipe.logins).await,
+        let mut images = parsed.pin_images(&known).map_err(in_file)?;
+        let own_tag = parsed.only_tag().map(str::to_owned);
+        if let Some(mirror) = mirror {
+            let names = self.missing_in(mirror, &images).await;
+            if names.is_empty() {
+                return Err(NothingToMirror.into());
+            }
+            say(job, &format!("-----> A registry limits the rate of pulls; taking official images from {mirror}"))
+                .await;
+            parsed.rename_images(&names);
+            images.extend(names.into_values());
+        }
+        self.check_images(images, &recipe.logins, job.spec.wall.is_none()).await?;
+        let tag = match parsed.only_tag().zip(own_tag).filter(|_| job.spec.reports_tag) {
+            // An image has the same digest in a mirror, and its updates follow the name that the app has asked for.
+            Some((pulled, name)) => {
+                self.tag_for_build(pulled, pulls, &recipe.logins).await.map(|tag| ImageTag { name, ..tag })
+            }
             None => pinned.cloned(),
         };
         let mut _downloads = None;
@@ -147,7 +198,8 @@ impl DockerRuntime {
     ) -> Result<String, Failure> {
         let path = recipe.path;
         let heredoc_image = format!("{REPOSITORY}:build-{}-{}-heredocs", self.settings.cluster, job.spec.id);
-        let too_old = |why| format!("{path}, {why}; upgrade Docker on {}, or change the line", self.settings.host);
+        let host = &self.settings.host;
+        let too_old = |why| in_dockerfile(path, format!("{why}; upgrade Docker on {host}, or change the line"));
         let old = parsed.for_old_engine(&heredoc_image).map_err(too_old)?;
         if !old.heredocs.is_empty() {
             self.import_files(&heredoc_image, &old.heredocs).await?;
@@ -155,7 +207,7 @@ impl DockerRuntime {
         if !old.needs_buildkit {
             let mut text = old.text.clone();
             if let Some(owner) = &job.spec.cache_owner {
-                let mut separate = Dockerfile::parse(&text).map_err(|why| format!("{path}, {why}"))?;
+                let mut separate = Dockerfile::parse(&text).map_err(|why| in_dockerfile(path, why))?;
                 separate.separate_cache(owner);
                 text = separate.to_string();
             }
@@ -191,6 +243,12 @@ impl Recipe<'_> {
         archive.into_inner()?;
         Ok(self)
     }
+}
+
+/// `why` begins with the number of a line. Users do not have the file that is made for a compose service.
+fn in_dockerfile(path: &str, why: String) -> String {
+    let name = if path == Runtime::COMPOSE_DOCKERFILE { "the service's Dockerfile" } else { path };
+    format!("{name}, {why}")
 }
 
 /// The variables of the app that the Dockerfile declares, and the proxies of the agent. Those that configure BuildKit are not for apps.

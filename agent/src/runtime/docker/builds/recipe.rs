@@ -18,6 +18,13 @@ use crate::runtime::{BuildJob, RuntimeError};
 )]
 pub(super) struct RateLimited(String);
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "Docker cannot pull a base image: {0}. Check its name and tag, and that this host reaches its registry; a private \
+     one needs `pontoon registry login`"
+)]
+pub(super) struct NotPulled(String);
+
 /// What a builder gets.
 pub(super) struct Recipe<'a> {
     /// Of the Dockerfile in the context.
@@ -57,11 +64,11 @@ impl Cause {
                 "Docker cannot unpack an image: {error}. Its layers are probably compressed with zstd, which needs \
                  Docker 23; upgrade Docker on this host, or choose another tag"
             ),
-            _ if has(&["toomanyrequests", "429 Too Many Requests"]) => return RateLimited(error).into(),
-            Some(Self::BaseImage) => format!(
-                "Docker cannot pull a base image: {error}. Check its name and tag, and that this host reaches its \
-                 registry; a private one needs `pontoon registry login`"
-            ),
+            // With containerd's image store, Docker may pass on only the registry's own words.
+            _ if has(&["toomanyrequests", "429 Too Many Requests", "pull rate limit"]) => {
+                return RateLimited(error).into();
+            }
+            Some(Self::BaseImage) => return NotPulled(error).into(),
             Some(Self::MissingFile) => {
                 format!("{error}. `pontoon deploy -v` lists the files that ignore rules leave out of the source")
             }

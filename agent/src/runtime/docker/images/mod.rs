@@ -5,6 +5,7 @@ pub(super) mod image;
 pub(super) mod image_builder;
 mod image_rights;
 pub(super) mod logins;
+pub(super) mod official;
 pub(super) mod own_image;
 pub(super) mod pulled;
 pub(super) mod renewal;
