@@ -37,8 +37,17 @@ apt_install() { # ARGUMENT…
 $(tail -n 8 "$work/log")"
 }
 
+# A new Docker 29 would take containerd's image store, which keeps each image twice, and can leave layers out of an
+# export. A Docker that has had settings or images keeps its store.
+choose_image_store() {
+    if has dockerd || [ -e /etc/docker/daemon.json ] || [ -e /var/lib/docker ]; then return; fi
+    mkdir -p /etc/docker
+    echo '{"features": {"containerd-snapshotter": false}}' >/etc/docker/daemon.json
+}
+
 install_docker() {
     has apt-get || die "this system has no apt: install Docker 20.10 or later yourself"
+    choose_image_store
     # Lists that are a day old may name files that the mirror no longer has.
     update_lists
     # The daemon does not start without AppArmor's parser if the kernel has AppArmor.

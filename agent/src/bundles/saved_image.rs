@@ -187,7 +187,8 @@ fn check_whole(manifest: &[u8], paths: &BTreeSet<PathBuf>) -> io::Result<()> {
     match images.iter().flat_map(|image| &image.layers).find(|layer| !paths.contains(&clean(layer.as_ref()))) {
         None => Ok(()),
         Some(layer) => Err(io::Error::other(format!(
-            "Docker has left out its layer {layer}, so no other host could run it; upgrade Docker on this host"
+            "Docker has left out its layer {layer}, so no other host could run it. That is a fault of containerd's \
+             image store; upgrade Docker on this host, or switch it to the classic store (docs/cluster/install.md)"
         ))),
     }
 }
