@@ -206,6 +206,16 @@ fn with_manifest(
         because.retain(|evidence| *evidence != Evidence::Setting("[processes]"));
         because.push("the setting start".into());
     }
+    for evidence in because.iter_mut().filter(|_| !followed.names.is_empty()) {
+        let is_of_variable = match evidence {
+            Evidence::Setting("[processes]") => own.processes.is_empty(),
+            Evidence::Setting("[static] root") => own.site.root.is_none(),
+            _ => false,
+        };
+        if is_of_variable {
+            *evidence = "its variables".into();
+        }
+    }
     let keeps_folders = manifest.container.image_volumes != Some(false);
     let folders = keeps_folders
         .then(|| data_folders::of(files, &manifest, history, if is_site { "static" } else { rules.language }));

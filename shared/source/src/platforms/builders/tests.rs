@@ -55,6 +55,7 @@ fn a_variable_is_followed_wherever_it_is_set() {
         ] {
             let detected = detected.unwrap_or_else(|error| panic!("{name}: {error}"));
             assert!(summary(&detected).contains(expected), "{name}: {}", summary(&detected));
+            assert!(!detected.because.contains("of pontoon.toml"), "{name}: {}", detected.because);
             assert!(detected.plan_lines().concat().contains(name) && !notes(&detected).contains(name), "{name}");
         }
     }
