@@ -9,7 +9,7 @@ use pontoon_testbed::s3::python_tools;
 use pontoon_testbed::{Cluster, Options, api, app, skip};
 
 /// These answer with streams that do not end, reach other machines, or take away what the test itself needs.
-const LEFT_OUT: [&str; 29] = [
+const LEFT_OUT: [&str; 30] = [
     "CreateService",
     "FollowEvents",
     "TailRequests",

@@ -128,8 +128,15 @@ async fn ask(client: &Client, app: &AppName) -> Result<History, ClientError> {
         Err(error) if error.code().is_some() => Default::default(),
         settings => settings?.stored,
     };
+    let mut builder_variables = match client.send(call::show_env(app)).await {
+        Err(error) if error.code().is_some() => Default::default(),
+        variables => variables?,
+    };
+    builder_variables.retain(|name, _| History::is_for_builder(name));
     Ok(History {
         stored,
+        builder_variables,
+        ignores_declarations: releases.iter().any(|release| release.live && !release.follows_declarations),
         runtime: releases.iter().max_by_key(|release| release.number).map(runtime_of),
         // With a live release, the scale has exactly its process types.
         live_has_web: shown.live.map(|_| shown.scale.contains_key(&ProcessName::web())),

@@ -95,7 +95,7 @@ fn active(
     Ok(active)
 }
 
-/// A service that names the image of another one gets its build. Otherwise its host would pull that name from a registry.
+/// A service that names the image of another one gets its build. Otherwise its host would try to pull that name.
 fn share_builds(services: &mut [(String, Node)]) {
     let image = |service: &Node| Some(service.value["image"].as_str()?.trim_end_matches(":latest").to_owned());
     let built = services.iter().map(|(_, service)| service).filter(|service| !service.value["build"].is_null());

@@ -139,11 +139,16 @@ fn questions(plan: &ProjectPlan) -> Markup {
         input type="hidden" name="_file" value=[&plan.file];
         @for service in plan.services.iter().filter(is_open).filter(|_| !plan.is_update) {
             input type="hidden" name={ "_was." (service.name) } value=(service.url.is_some());
-            (Field::switch(&format!("_public.{}", service.name), &format!("{} is public", service.name), service.url.is_some()))
+            @let label = format!("{} is public", service.name);
+            (Field::switch(&format!("_public.{}", service.name), &label, service.url.is_some()))
         }
         @for value in plan.values.iter().filter(|value| value.is_missing()) {
             @let field = Field::secret(&format!("_value.{}", value.name), &value.name);
-            @if value.may_be_empty() { (field.hint("Leave it empty if the app can do without.")) } @else { (field.required()) }
+            @if value.may_be_empty() {
+                (field.hint("Leave it empty if the app can do without."))
+            } @else {
+                (field.required())
+            }
         }
     }
 }

@@ -6,109 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{bail, ensure};
-use pontoon_model::{AddressChoices, Admission, AppName, ContainerSettings, Digest, Domain, Forwarding, PublicService};
+use pontoon_model::{AddressChoices, ContainerSettings, Digest, Domain, Forwarding, PublicService};
 
 use super::example::is_placeholder_host;
+use super::exposure::{Address, Exposure};
 use super::front::{self, Listener};
 use super::labels::Labels;
+use super::route::{Route, owner_of, stand_in_within};
 use crate::compose::{Node, Options, app_name, ports, service};
 
 const CHOSEN: &str = "that was chosen";
-
-/// What the cluster knows about host names.
-pub trait HostNames: Send + Sync {
-    fn base_domain(&self) -> &str;
-
-    /// Without a slash at its end.
-    fn url_of(&self, host: &str) -> String {
-        format!("https://{host}")
-    }
-
-    /// Whether the project may take a name that its file has.
-    fn is_free(&self, _host: &str) -> bool {
-        true
-    }
-
-    /// A host name that the app has been given as a whole.
-    fn domain_of(&self, _app: &AppName) -> Option<String> {
-        None
-    }
-}
-
-/// A base domain, where nothing else is known.
-impl HostNames for String {
-    fn base_domain(&self) -> &str {
-        self
-    }
-}
-
-/// Requests for a host name and a path go to a port of a service.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Route {
-    pub(crate) service: String,
-    /// As in the file, or a stand-in. Empty for any.
-    pub(crate) host: String,
-    /// `host` is already the one on this cluster.
-    pub(crate) is_final: bool,
-    /// Without a slash at its end, so empty for all paths.
-    pub(crate) path: String,
-    /// `None` for the service's main port.
-    pub(crate) port: Option<u16>,
-    pub(crate) strips_prefix: bool,
-    /// Paths that must not reach the service.
-    pub(crate) excluded: Vec<String>,
-    /// The proxy only redirects these requests to HTTPS.
-    pub(crate) is_redirect: bool,
-}
-
-impl Route {
-    pub(crate) fn new(service: &str, host: &str, path: &str) -> Self {
-        let (service, host, path) = (service.to_owned(), host.to_owned(), path.trim_end_matches('/').to_owned());
-        Self { service, host, path, ..Self::default() }
-    }
-
-    /// At a host name that no other service has.
-    pub(super) fn own(service: &str) -> Self {
-        Self::new(service, &Hosts::stand_in(&format!("service {service}")), "")
-    }
-}
-
-/// How a service is reached from outside.
-#[derive(Debug, Clone, Default)]
-pub struct Exposure {
-    /// Its main port. `None` leaves it to the image.
-    pub port: Option<u16>,
-    /// The main one comes first.
-    pub addresses: Vec<Address>,
-    pub admission: Admission,
-}
-
-#[derive(Debug, Clone)]
-pub struct Address {
-    pub domain: Domain,
-    pub forwarding: Forwarding,
-    pub url: String,
-    /// The app is reached there without a domain.
-    pub is_default: bool,
-}
-
-impl Exposure {
-    pub fn other_ports(&self) -> BTreeSet<u16> {
-        self.addresses.iter().filter_map(|address| address.forwarding.port).collect()
-    }
-
-    /// Who gets in, for people; `None` if all do.
-    pub fn restriction(&self) -> Option<String> {
-        let Admission { login, allow_from, paths } = &self.admission;
-        let users = login.iter().flat_map(|login| login.users()).map(|(user, _)| user.clone()).collect();
-        let networks = allow_from.iter().map(ToString::to_string).collect();
-        let parts: [(_, Vec<String>); 3] =
-            [("with the password of", users), ("only from", networks), ("only below", paths.clone())];
-        let parts = parts.iter().filter(|(_, items)| !items.is_empty());
-        let parts = Vec::from_iter(parts.map(|(what, items)| format!("{what} {}", items.join(", "))));
-        (!parts.is_empty()).then(|| parts.join("; "))
-    }
-}
 
 pub(super) struct Assigned {
     pub(super) exposures: BTreeMap<String, Exposure>,
@@ -185,11 +92,12 @@ impl<'a> Hosts<'a> {
         let of_labels = labels.values_mut().flat_map(|own| std::mem::take(&mut own.routes));
         self.routes.extend(of_labels.filter(|_| options.reads_routes()));
         self.check_routes(&mut labels);
-        let is_declared = !self.routes.is_empty();
+        let declared = BTreeSet::from_iter(self.routes.iter().map(|route| route.service.clone()));
+        let is_declared = !declared.is_empty();
         if options.template.is_none() || !is_declared {
             self.add_published(services);
         }
-        let choices = self.choices(services, listeners, called, is_declared, notes)?;
+        let choices = self.choices(services, listeners, called, &declared, notes)?;
         let ports = self.main_ports(services, listeners, &choices);
         self.routes
             .iter_mut()
@@ -270,18 +178,18 @@ impl<'a> Hosts<'a> {
         services: &[(String, Node)],
         listeners: &[Listener],
         called: &BTreeSet<String>,
-        is_declared: bool,
+        declared: &BTreeSet<String>,
         notes: &mut Vec<String>,
     ) -> anyhow::Result<AddressChoices> {
         let (options, names) = (self.options, Vec::from_iter(services.iter().map(|(name, _)| name.as_str())));
         let has_route = |service: &str| self.routes.iter().any(|route| route.service == service);
         let has_builds = services.iter().any(|(_, node)| !node.value["build"].is_null());
-        let front = front::front(listeners, options.name.as_str(), has_builds).map(|front| &front.service);
+        let fronts = front::fronts(listeners, options.name.as_str(), has_builds).into_iter().map(|one| &one.service);
         let published = listeners.iter().filter(|one| has_route(&one.service) && (one.is_own || !has_builds));
         let is_in_front_of_all = |front: &&String| published.clone().all(|one| front::is_front_end_of(front, one));
-        let front = front.filter(|_| !is_declared).filter(is_in_front_of_all);
+        let fronts = Vec::from_iter(fronts.filter(|_| declared.is_empty()).filter(is_in_front_of_all));
         let first = self.routes.iter().min_by_key(|route| self.rank(&route.service, &route.path));
-        let main = front.or(first.map(|route| &route.service));
+        let main = fronts.first().copied().or(first.map(|route| &route.service));
 
         let (mut all, mut new) = (options.compose.addresses.clone(), options.choices.clone());
         for choice in all.public.iter_mut().chain(&mut new.public).filter(|choice| choice.service.is_empty()) {
@@ -298,10 +206,18 @@ impl<'a> Hosts<'a> {
         }
         let unknown = all.private.iter().filter(|name| !names.contains(&name.as_str()));
         notes.extend(unknown.map(|name| format!("{name} is to stay private, but the file has no such service")));
-        let proposed = front.into_iter().chain(called).filter(|_| options.proposes);
+        let proposed = fronts.into_iter().chain(called).filter(|_| options.proposes);
         let proposed = proposed.filter(|name| !has_route(name) && !all.private.contains(*name));
         let public = proposed.map(|name| PublicService::named(name)).collect();
-        all.merge(&AddressChoices { public, private: BTreeSet::new() });
+        // Such a file has said what visitors get. Its tools have `ports` for those who develop or run the app.
+        let is_tool = |(name, node): &&(String, Node)| {
+            let is_wanted = declared.contains(name) || called.contains(name);
+            let is_chosen = all.public.iter().any(|choice| choice.service == *name);
+            has_route(name) && !is_wanted && !is_chosen && node.value["build"].is_null()
+        };
+        let tools = services.iter().filter(is_tool).filter(|_| options.proposes && !declared.is_empty());
+        let private = tools.map(|(name, _)| name.clone()).collect();
+        all.merge(&AddressChoices { public, private });
         all.merge(&new);
         all.public.retain(|choice| names.contains(&choice.service.as_str()));
         Ok(all)
@@ -441,7 +357,8 @@ impl<'a> Hosts<'a> {
             if let Some(owner) = ports.keys().find(|other| *other != service && is_default_of(other)) {
                 ensure!(
                     options.has_level_8 && !path.is_empty(),
-                    "{service} and {owner} share one host name, which must be one of your own; add --domain {owner}=HOST"
+                    "{service} and {owner} share one host name, which must be one of your own; \
+                     add --domain {owner}=HOST"
                 );
             }
             let forwarding = Forwarding { port: *port, strips_prefix: *strips_prefix && !path.is_empty() };
@@ -474,22 +391,11 @@ fn can_serve(services: &[(String, Node)]) -> BTreeSet<String> {
     serving.map(|(name, _)| name.clone()).collect()
 }
 
-/// Of the routes with this host name, of which there is one at least.
-fn owner_of<'r>(routes: &'r [Route], host: &str) -> &'r Route {
-    let sharing = routes.iter().filter(|route| route.host == host);
-    sharing.min_by_key(|route| route.path.len()).expect("it is the host name of a route")
-}
-
-/// What precedes a stand-in in a route's host name, and that stand-in.
-fn stand_in_within(route: &Route) -> Option<(&str, &str)> {
-    let start = route.host.len().checked_sub(Hosts::stand_in("").len()).filter(|start| *start > 0)?;
-    route.host.split_at_checked(start).filter(|(_, end)| end.ends_with(".invalid") && end.split('.').count() == 2)
-}
-
 fn stays_private(service: &str, why: &str, options: &Options) -> String {
     let app = app_name(&options.name, service).map(|app| app.to_string()).unwrap_or_default();
     format!(
         "{service} stays private, because {why}. To give it an address, correct its labels, or protect it with \
-         `pontoon http auth password USER --app {app}` after this deploy and deploy again"
+         `pontoon http auth password USER --app {app}` after this deploy and deploy again. If the app trusts \
+         headers that name its user, turn that off first"
     )
 }

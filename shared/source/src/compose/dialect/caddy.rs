@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
 
-use super::addresses::Route;
 use super::is_among;
 use super::labels::Labels;
+use super::route::Route;
 use crate::compose::Values;
 
 /// Balancers do this themselves, or it makes no difference to who gets in.

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::addresses::{Hosts, Route};
+use super::addresses::Hosts;
 use super::random;
+use super::route::Route;
 use super::survey::{Given, Survey, entries};
 use super::values::{Fill, Fills};
 use crate::compose::references::Rule;

@@ -1,6 +1,7 @@
 //! The example of an env file, which lists the variables that an app needs.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::path::Path;
 
 use pontoon_kit::dotenv;
@@ -24,7 +25,7 @@ const OF_MAIN_FILE: [&str; 10] = [
 const ENDINGS: [&str; 4] = ["example", "sample", "template", "dist"];
 /// Words that stand for a value that somebody must choose.
 const PLACEHOLDERS: &str = "your yours yourdomain mydomain example examples changeme changethis change replace \
-    replaceme placeholder todo xxx xxxx localhost ejemplo exemplo exemple seu sua votre";
+    replaceme placeholder todo here localhost ejemplo exemplo exemple seu sua votre";
 /// Variables with these words turn off a check, or show internals.
 const FOR_DEVELOPMENT: &str = "debug dev disable disabled skip bypass mock insecure demo test";
 
@@ -96,7 +97,14 @@ impl Sample {
 /// Whether a value is only an example, or only works on a developer's machine.
 pub(super) fn is_placeholder(value: &str) -> bool {
     let is_marked = value.starts_with('<') && value.ends_with('>') || value.contains("...");
-    is_marked || value.contains("127.0.0.1") || words(value).iter().any(|word| is_among(word, PLACEHOLDERS))
+    let is_example = |word: &String| is_among(word, PLACEHOLDERS) || word.starts_with("XXX");
+    is_marked || value.contains("127.0.0.1") || words(value).iter().any(is_example)
+}
+
+/// The port of a URL that leads to its author's machine or server, as `http://localhost:3000/api` does.
+pub(super) fn port_of_machine(url: &str) -> Option<u16> {
+    let (host, port) = url.split_once("://")?.1.split(['/', ',']).next()?.split_once(':')?;
+    port.parse().ok().filter(|_| host == "localhost" || host.parse::<Ipv4Addr>().is_ok())
 }
 
 /// Whether no balancer could be reached at this host name.
@@ -104,6 +112,6 @@ pub(super) fn is_placeholder_host(host: &str) -> bool {
     let is_reserved = is_among(host.rsplit('.').next().unwrap_or(host), "invalid test local lan internal");
     let is_of_other_server = ["sslip.io", "nip.io", "traefik.me"].iter().any(|service| host.ends_with(service));
     let is_generic = ["domain.com", "domain.tld", "dominio.com"].iter().any(|name| host.ends_with(name));
-    let is_example = |word: &String| is_among(word, PLACEHOLDERS) && word != "CHANGE";
+    let is_example = |word: &String| is_among(word, PLACEHOLDERS) && !is_among(word, "change here") || word == "XXX";
     is_reserved || is_of_other_server || is_generic || words(host).iter().any(is_example)
 }

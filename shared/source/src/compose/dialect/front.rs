@@ -17,8 +17,15 @@ pub(super) const JOBS: &str = "worker workers queue cron scheduler beat celery h
 /// Images that pass requests on to other services.
 const PROXIES: &str = "nginx caddy httpd haproxy openresty";
 /// Of services with one of these words in their names, the earlier is nearer to the visitor.
-const NEAREST: [&str; 4] =
-    ["nginx proxy gateway caddy edge", "web frontend front client ui site www", "app", "api backend server"];
+const NEAREST: [&str; 4] = [
+    "nginx proxy gateway caddy edge",
+    "web frontend front client ui site www website landing",
+    "app",
+    "api backend server",
+];
+/// Places in that list.
+const PROXY: usize = 0;
+const FRONT_END: usize = 1;
 
 /// A service that seems to serve HTTP.
 pub(super) struct Listener {
@@ -28,6 +35,7 @@ pub(super) struct Listener {
     /// It is built from the project, or passes requests on. The others may be tools, such as Grafana.
     pub(super) is_own: bool,
     is_proxy: bool,
+    runs_proxy: bool,
     joins_proxy_network: bool,
     needs: Vec<String>,
 }
@@ -72,29 +80,36 @@ impl Listener {
             port,
             is_own: is_built || runs_proxy,
             is_proxy: runs_proxy && !is_built,
+            runs_proxy,
             joins_proxy_network: networks.iter().any(|network| is_set(network, "external")),
             needs: service::needs(&mut node.clone()).unwrap_or_default().into_keys().collect(),
         })
     }
 }
 
-/// `None` if two are equally likely. `has_builds`: some service of the file is built, so the others are its tools.
-pub(super) fn front<'a>(listeners: &'a [Listener], project: &str, has_builds: bool) -> Option<&'a Listener> {
+/// The one that visitors come to, or all web front ends. None if others are equally likely.
+///
+/// `has_builds`: some service of the file is built, so the others are its tools.
+pub(super) fn fronts<'a>(listeners: &'a [Listener], project: &str, has_builds: bool) -> Vec<&'a Listener> {
     let candidates = Vec::from_iter(listeners.iter().filter(|listener| listener.is_own || !has_builds));
     let rank = |one: &Listener| {
         let is_behind = candidates.iter().any(|other| other.needs.contains(&one.service));
-        let nearness = nearness(&one.service, project);
+        let nearness = match nearness(&one.service, project) {
+            // It passes requests on to something outside.
+            PROXY if one.needs.is_empty() && !one.runs_proxy => NEAREST.len(),
+            nearness => nearness,
+        };
         // An admin tool may depend on the app.
         (!one.joins_proxy_network, !one.is_proxy, nearness == NEAREST.len(), is_behind, nearness)
     };
-    let best = candidates.iter().map(|one| rank(one)).min()?;
-    let mut all = candidates.iter().copied().filter(|one| rank(one) == best);
-    all.next().filter(|_| all.next().is_none())
+    let Some(best) = candidates.iter().map(|one| rank(one)).min() else { return Vec::new() };
+    let all = Vec::from_iter(candidates.iter().copied().filter(|one| rank(one) == best));
+    if all.len() == 1 || best.4 == FRONT_END { all } else { Vec::new() }
 }
 
 /// Whether the names say that `service` is the web front end, and `other` its backend.
 pub(super) fn is_front_end_of(service: &str, other: &Listener) -> bool {
-    (nearness(service, ""), nearness(&other.service, "")) == (1, NEAREST.len() - 1)
+    (nearness(service, ""), nearness(&other.service, "")) == (FRONT_END, NEAREST.len() - 1)
 }
 
 /// Lower is nearer to the visitor.

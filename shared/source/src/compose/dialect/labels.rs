@@ -8,7 +8,8 @@ use pontoon_kit::password::Htpasswd;
 use pontoon_model::{AddressRange, Login};
 use serde_json::Value;
 
-use super::addresses::{Hosts, Route};
+use super::addresses::Hosts;
+use super::route::Route;
 use super::survey::{Given, Survey, entries};
 use super::values::{Fill, Fills};
 use super::{caddy, traefik};
@@ -73,6 +74,9 @@ impl Labels {
     }
 }
 
+/// Some files note in it which domain they have in Dokploy's web page.
+const DOKPLOY_DOMAIN: &str = "dokploy.domain";
+
 /// By service.
 pub(super) fn read(services: &[(String, Node)], source: &Source) -> anyhow::Result<BTreeMap<String, Labels>> {
     let texts = services.iter().map(|(name, node)| Ok((name.clone(), texts_of(node, source)?)));
@@ -82,6 +86,10 @@ pub(super) fn read(services: &[(String, Node)], source: &Source) -> anyhow::Resu
         let mut labels = Labels::default();
         traefik::read(service, &texts, &mut labels);
         caddy::read(service, own, &mut labels);
+        if let Some(host) = own.get(DOKPLOY_DOMAIN).filter(|_| labels.routes.is_empty() && !labels.is_disabled) {
+            let port = own.get("dokploy.port").and_then(|port| port.parse().ok()).filter(|port| *port > 0);
+            labels.routes.push(Route { port, ..Route::new(service, &host.to_ascii_lowercase(), "") });
+        }
         all.insert(service.clone(), labels);
     }
     Ok(all)
@@ -139,7 +147,8 @@ pub(super) fn find_host_variables(survey: &Survey, fills: &mut Fills, hosts: &mu
             let (before, after) = (&text[..place.start], &text[place.end..]);
             let in_rule = before.rsplit_once('(').is_some_and(|(matcher, _)| matcher.ends_with("Host"))
                 && after.starts_with(['`', '"', '\'']);
-            let in_site = caddy::is_site(&key) && (after.is_empty() || after.starts_with([',', ' ']));
+            let is_site = caddy::is_site(&key) || key == DOKPLOY_DOMAIN;
+            let in_site = is_site && (after.is_empty() || after.starts_with([',', ' ']));
             let (name, default) = (&reference.name, reference.default());
             let is_open = survey.given(name) != Given::Value && !options.local_variables.contains(name);
             if !(in_rule || in_site) || !is_open || fills.has(name) || default.is_some_and(|word| word.contains('$')) {

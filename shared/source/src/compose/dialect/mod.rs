@@ -8,10 +8,12 @@ mod addresses;
 mod caddy;
 pub(crate) mod coolify;
 mod example;
+mod exposure;
 mod front;
 mod labels;
 mod own_address;
 pub(crate) mod random;
+mod route;
 mod rule;
 mod secrets;
 mod stores;
@@ -27,9 +29,9 @@ use std::path::PathBuf;
 use pontoon_api::projects::PlannedValue;
 use pontoon_model::AddressChoices;
 
-pub(crate) use addresses::Route;
-pub use addresses::{Address, Exposure, HostNames};
+pub use exposure::{Address, Exposure, HostNames};
 pub(super) use labels::take_labels;
+pub(crate) use route::Route;
 
 use self::addresses::Hosts;
 use self::survey::Survey;

@@ -1,9 +1,11 @@
 //! Variables whose names say that they hold an address of the project itself, such as `APP_URL`.
 
 use super::addresses::Hosts;
+use super::example::{is_placeholder, port_of_machine};
 use super::front::Listener;
-use super::survey::{Survey, Use};
+use super::survey::{Survey, Use, entries};
 use super::{is_among, words};
+use crate::compose::Node;
 
 /// A build puts variables with one of these into the code that browsers run.
 const FOR_BROWSERS: &str = "public vite react vue";
@@ -43,16 +45,23 @@ impl OwnAddress {
             return None;
         }
         let project = words(survey.source.options.name.as_str());
-        let is_for_browsers = before.iter().any(|word| is_among(word, FOR_BROWSERS));
+        let is_built_in = uses.iter().any(|one| one.is_of_build) && sample.and_then(port_of_machine).is_some();
+        let is_for_browsers = is_built_in || before.iter().any(|word| is_among(word, FOR_BROWSERS));
         let is_front = last.starts_with("ORIGIN") || before.iter().any(|word| is_among(word, OF_FRONT));
         let is_plain = |word: &String| [FOR_BROWSERS, NEUTRAL, OF_FRONT].iter().any(|list| is_among(word, list));
         before.retain(|word| !is_plain(word) && !project.contains(word));
         let user = uses.iter().find_map(|one| one.service.clone());
+        let at_port = sample.and_then(port_of_machine).and_then(|port| service_at(port, survey));
+        let at_port = at_port.filter(|_| is_for_browsers || is_front);
+        let is_named = at_port.is_some() && !is_front || !before.is_empty();
+        let has_no_other_value = sample.is_none_or(is_placeholder);
         let service = match &before[..] {
+            _ if at_port.is_some() => at_port,
             [] if variable == "AUTH_URL" && survey.service("auth").is_some() => return None,
             [] => user.filter(|_| is_allowed_hosts || !is_front && !is_for_browsers && !is_host),
             // Otherwise it may be the address at which another service reaches it.
             [word] if is_for_browsers || is_host => Some(service_called(word, survey)?),
+            [word] if has_no_other_value && variable.ends_with("_BASE_URL") => Some(service_called(word, survey)?),
             _ => return None,
         };
         let path = sample.and_then(|sample| sample.split([',', '"']).find_map(|url| url.split_once("://")));
@@ -60,7 +69,7 @@ impl OwnAddress {
         Some(Self {
             is_url,
             service,
-            is_named: !before.is_empty(),
+            is_named,
             is_for_browsers,
             path: path.unwrap_or_default().to_owned(),
             is_json: sample.is_some_and(|sample| sample.starts_with('[')),
@@ -99,4 +108,16 @@ fn service_called(word: &str, survey: &Survey) -> Option<String> {
     };
     let means_backend = is_among(word, BACKENDS) || is_among(word, SOCKETS);
     only(&|own| own == word).or_else(|| only(&|own| means_backend && is_among(own, BACKENDS)))
+}
+
+/// The only one that listens on this port, or publishes it.
+fn service_at(port: u16, survey: &Survey) -> Option<String> {
+    let has_port = |(_, node): &&(String, Node)| {
+        let mut texts = vec![node.value["ports"].to_string(), node.value["expose"].to_string()];
+        let variables = entries(node.clone().take("environment")).into_iter();
+        texts.extend(variables.filter(|(key, _)| key == "PORT").map(|(_, value)| value.value.to_string()));
+        words(&texts.concat()).contains(&port.to_string())
+    };
+    let mut found = survey.services.iter().filter(has_port);
+    found.next().filter(|_| found.next().is_none()).map(|(name, _)| name.clone())
 }

@@ -9,21 +9,22 @@ use super::{is_among, product_of, random, words};
 use crate::compose::references::Rule;
 
 const PASSWORDS: &str = "password pass passwd pwd pgpassword";
-const KEYS: &str = "secret secrets key keys apikey token salt pepper passphrase credentials";
+const KEYS: &str = "secret secrets key keys apikey token salt pepper passphrase credentials iv";
 /// They may follow one of those.
-const FORMS: &str = "base base64 b64 hex hash sha256 sha512 value";
-/// Browsers get these keys.
+const FORMS: &str = "base base64 b64 hex hash sha256 sha512 value id";
+/// Browsers get these keys, which others issue or sign.
 const PUBLIC: &str = "public publishable anon site sitekey";
 /// With these, a name says that somebody else has issued the secret, or that it has a form which cannot be made up.
 const FROM_OUTSIDE: &str = "smtp mail email imap ftp sftp client oauth oidc saml ldap sso bot license licence private \
-    hash sha256 sha512 vapid credentials s3 aws r2 azure gcp google github gitlab stripe paypal slack discord telegram twilio \
-    whatsapp meta facebook instagram supabase firebase clerk auth0 sentry cloudflare openai anthropic gemini llm \
-    shopify resend sendgrid";
+    hash sha256 sha512 vapid credentials s3 aws r2 azure gcp google github gitlab stripe paypal slack discord telegram \
+    twilio whatsapp meta facebook instagram supabase firebase clerk auth0 sentry cloudflare openai anthropic gemini \
+    claude llm shopify resend sendgrid";
 /// A name that has only these, and words of the project's own names, is about the app itself.
 const OF_APP: &str = "app api access admin administrator auth authjs better nextauth next bootstrap cookie cron csrf \
     dashboard default django flask rails laravel encryption encrypt gf security hmac initial internal jwt master \
     metrics owner payload refresh revalidate revalidation root seed server service session setup shared signing super \
-    superadmin superuser transfer user web worker otp totp reset verification link strapi fernet preview";
+    superadmin superuser transfer user web worker otp totp reset verification link strapi fernet preview \
+    creds";
 /// Wherever one of these precedes the last word, the app makes and checks the secret itself.
 const PURPOSES: &str = "jwt session cookie csrf encryption aes fernet admin superuser internal cron";
 const GENERATORS: [&str; 5] = ["openssl rand", "token_urlsafe", "token_hex", "randombytes", "random"];
@@ -37,9 +38,8 @@ fn split(name: &str) -> Option<(String, Vec<String>)> {
         words.pop();
     }
     let kind = words.pop().filter(|word| is_among(word, PASSWORDS) || is_among(word, KEYS))?;
-    let is_other = name == "PWD" || words.iter().any(|word| is_among(word, PUBLIC) && kind == "KEY");
     let is_switch = words.iter().any(|word| is_among(word, "allow enable require use show has is empty"));
-    (!is_other && !is_switch).then_some((kind, words))
+    (name != "PWD" && !is_switch).then_some((kind, words))
 }
 
 pub(super) fn is_weak(default: &str) -> bool {
@@ -76,11 +76,18 @@ impl<'a> Secret<'a> {
 
     pub(super) fn is_own(&self) -> bool {
         let Some((kind, before)) = split(self.name) else { return false };
-        if self.is_of_store() {
+        let encrypts = kind == "KEY" && before.last().is_some_and(|word| is_among(word, "encryption enc crypto"));
+        if self.is_of_store() || encrypts {
             return true;
         }
-        if words(self.name).iter().any(|word| is_among(word, FROM_OUTSIDE)) {
+        let is_public = kind == "KEY" && before.iter().any(|word| is_among(word, PUBLIC));
+        if is_public || words(self.name).iter().any(|word| is_among(word, FROM_OUTSIDE)) {
             return false;
+        }
+        // A script of the database makes a user with it.
+        let is_store = |one: &Use| self.survey.stores.iter().any(|store| Some(&store.service) == one.service.as_ref());
+        if is_among(&kind, PASSWORDS) && self.uses.iter().any(is_store) {
+            return true;
         }
         // That of a database elsewhere.
         if before.iter().any(|word| is_among(word, "db database postgres pg mysql redis mongo elasticsearch")) {
@@ -121,6 +128,7 @@ impl<'a> Secret<'a> {
             () if let Some(bytes) = asked("-base64").filter(|_| !self.is_of_store()) => random::base64(bytes),
             () if self.name.ends_with("BASE64") || self.name.ends_with("B64") => random::base64(32),
             () if self.sample.len() == 32 && self.name.contains("ENCRYPTION") => random::text(random::HEX, 32),
+            () if self.name.ends_with("_IV") => random::text(random::HEX, 32),
             () if self.name.contains("ACCESS_KEY") => random::text(random::HEX, 20),
             () => random::text(random::HEX, 64),
         }

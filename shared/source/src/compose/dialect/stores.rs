@@ -12,16 +12,21 @@ pub(super) enum Engine {
     Mysql,
     Redis,
     Mongo,
+    Minio,
     Other,
 }
 
+const OTHERS: &str =
+    "mssql rabbitmq clickhouse meili meilisearch neo4j influxdb couchdb elastic elasticsearch opensearch";
+
 /// Each with the words that name it in images, services, variables and URLs, and the folder of its data.
-const ENGINES: [(Engine, &str, &str); 5] = [
+const ENGINES: [(Engine, &str, &str); 6] = [
     (Engine::Postgres, "postgres postgresql postgis pgvector timescaledb pg", "/var/lib/postgresql"),
     (Engine::Mysql, "mysql mysql2 mariadb", "/var/lib/mysql"),
     (Engine::Redis, "redis valkey keydb dragonfly", "/var/lib/redis"),
     (Engine::Mongo, "mongo mongodb", "/data/db"),
-    (Engine::Other, "mssql minio rabbitmq clickhouse meili meilisearch neo4j influxdb couchdb", "/var/opt/mssql"),
+    (Engine::Minio, "minio", "/var/lib/minio"),
+    (Engine::Other, OTHERS, "/var/opt/mssql"),
 ];
 
 impl Engine {
@@ -99,7 +104,7 @@ impl Store {
                 let user = get(&["MONGO_INITDB_ROOT_USERNAME"]).unwrap_or_default();
                 ("mongodb", user, get(&["MONGO_INITDB_ROOT_PASSWORD"]), format!("27017/{database}?authSource=admin"))
             }
-            Engine::Redis | Engine::Other => {
+            Engine::Redis | Engine::Minio | Engine::Other => {
                 let after = self.command.iter().skip_while(|word| *word != "--requirepass").nth(1);
                 ("redis", String::new(), after.map(|text| expand(text)), "6379".to_owned())
             }
@@ -136,7 +141,7 @@ impl Connection {
             Some((scheme, _)) => Some(Engine::named(scheme.split('+').next()?)?),
             None => rest.iter().find_map(|word| Engine::named(word)),
         };
-        (engine != Some(Engine::Other)).then_some(Self { engine, is_url })
+        (!matches!(engine, Some(Engine::Minio | Engine::Other))).then_some(Self { engine, is_url })
     }
 
     /// `None` unless exactly one fits.
@@ -147,4 +152,21 @@ impl Connection {
         let mut fitting = stores.iter().filter(fits).filter(is_server);
         fitting.next().filter(|_| fitting.next().is_none())
     }
+}
+
+/// For a variable with which an app logs in, such as `DB_PASSWORD`: what the file's only such service has in its place.
+pub(super) fn login_of<'a>(variable: &str, stores: &'a [Store]) -> Option<(&'a Store, &'a str)> {
+    let (owner, part) = variable.split_once('_')?;
+    let (is_database, is_bucket) = (is_among(owner, "db database"), is_among(owner, "s3 aws minio"));
+    let keys = match part {
+        "PASSWORD" | "PASS" if is_database => "POSTGRES_PASSWORD MYSQL_PASSWORD MARIADB_PASSWORD",
+        "USER" | "USERNAME" if is_database => "POSTGRES_USER MYSQL_USER MARIADB_USER",
+        "NAME" | "DATABASE" if is_database => "POSTGRES_DB MYSQL_DATABASE MARIADB_DATABASE",
+        "ACCESS_KEY" | "ACCESS_KEY_ID" if is_bucket => "MINIO_ROOT_USER",
+        "SECRET_KEY" | "SECRET_ACCESS_KEY" if is_bucket => "MINIO_ROOT_PASSWORD",
+        _ => return None,
+    };
+    let store = Connection { engine: is_bucket.then_some(Engine::Minio), is_url: false }.store(stores)?;
+    let text = keys.split(' ').find_map(|key| store.environment.get(key))?;
+    Some((store, text))
 }

@@ -20,6 +20,8 @@ pub(super) struct Use {
     pub(super) rule: Rule,
     /// Nothing in the compose file names it; an env file or its example does.
     pub(super) is_of_env_file: bool,
+    /// It is an argument of a build.
+    pub(super) is_of_build: bool,
 }
 
 /// What a variable has without our help.
@@ -104,12 +106,19 @@ impl<'a> Survey<'a> {
         // The default of a variable that is set is not looked at.
         for Reference { name, rule } in found.into_iter().filter(|one| self.variables.was_used(&one.name).is_some()) {
             let (service, key) = (service.map(str::to_owned), key.map(str::to_owned));
-            self.uses.entry(name).or_default().push(Use { service, key, rule, is_of_env_file: false });
+            self.uses.entry(name).or_default().push(Use {
+                service,
+                key,
+                rule,
+                is_of_env_file: false,
+                is_of_build: false,
+            });
         }
     }
 
     fn add_service(&mut self, name: &str, mut service: Node) {
         let mut build = service.take("build");
+        let of_build = references(&build.value["args"]);
         for (key, value) in [service.take("environment"), build.take("args")].into_iter().flat_map(entries) {
             let mut found = references(&value.value);
             if !value.is_set() {
@@ -117,6 +126,9 @@ impl<'a> Survey<'a> {
                 found.push(Reference { name: key.clone(), rule: Rule::Default(String::new()) });
             }
             self.add(Some(name), Some(&key), found);
+        }
+        for Reference { name, .. } in of_build {
+            self.uses.get_mut(&name).into_iter().flatten().for_each(|one| one.is_of_build = true);
         }
         self.add(Some(name), None, required(references(&service.take("image").value), "it is part of an image's name"));
         for (key, value) in
@@ -171,7 +183,13 @@ impl<'a> Survey<'a> {
         let listed = names.iter().map(|name| (name.clone(), Rule::Default(String::new())));
         for (name, rule) in Vec::from_iter(listed.chain(lost)) {
             let (service, key) = (Some(service.to_owned()), Some(name.clone()));
-            self.uses.entry(name).or_default().push(Use { service, key, rule, is_of_env_file: true });
+            self.uses.entry(name).or_default().push(Use {
+                service,
+                key,
+                rule,
+                is_of_env_file: true,
+                is_of_build: false,
+            });
         }
         if values.is_none() {
             self.example.extend(example);

@@ -313,8 +313,10 @@ fn the_example_stands_in_for_a_missing_env_file() {
   web: { build: ., env_file: .env }
   db: { image: 'postgres:17', env_file: .env }";
     let example = "# php artisan key:generate\r\nAPP_KEY=\r\nAPP_URL=http://localhost:8000\r\nAPP_DEBUG=true\r\n\
-        NODE_ENV=development\r\nnot a line\r\nTITLE=\"My own\"\r\nLOCALE=de\r\nHOOK=${APP_URL}/hook\r\nDB_HOST=127.0.0.1\r\n\
-        # openssl rand -hex 16\r\nVAULT_KEY=00\r\nPOSTGRES_PASSWORD=secret\r\nPOSTGRES_DB=store\r\nMAIL_PASSWORD=null\r\n\
+        NODE_ENV=development\r\nnot a line\r\nTITLE=\"My own\"\r\nLOCALE=de\r\nHOOK=${APP_URL}/hook\r\n\
+        DB_HOST=127.0.0.1\r\n\
+        # openssl rand -hex 16\r\nVAULT_KEY=00\r\nPOSTGRES_PASSWORD=secret\r\nPOSTGRES_DB=store\r\n\
+        MAIL_PASSWORD=null\r\n\
         DATABASE_URL=postgresql+asyncpg://u:p@localhost/x\r\nALLOWED_HOSTS=localhost\r\n";
     let options = Options { stored: [("EXTRA".into(), "1".into())].into(), ..new_project() };
     let project = try_with(&options, yaml, &[DOCKERFILE, (".env.example", example)]).unwrap();
@@ -370,4 +372,35 @@ fn a_folder_is_deployed_with_its_compose_file_only_if_that_is_for_a_server() {
         assert_eq!((&*found.files[0], found.is_ambiguous, found.is_preferred), expected, "{others:?}");
         assert!(!found.files.iter().any(|name| name.contains("dev") || name.starts_with("composer")));
     }
+}
+
+#[test]
+fn beside_routes_the_ports_of_tools_give_no_address_and_a_proxy_by_name_is_not_the_entrance() {
+    let yaml = "services:
+  app: { image: a, labels: { dokploy.domain: '${DOMAIN}', dokploy.port: 3000 } }
+  tables: { image: dynamodb-admin, ports: ['8101:8101'] }";
+    assert_eq!(addresses(&plan(yaml, &[])), ["app shop-app.b.org 3000"]);
+    let chosen = try_with(&Options { choices: choices(&["tables"], &[]), ..new_project() }, yaml, &[]).unwrap();
+    assert_eq!(addresses(&chosen), ["app shop-app.b.org 3000", "tables shop-tables.b.org 8101"]);
+
+    let yaml = "services: { ai-proxy: { build: . }, landing: { build: . }, frontend: { build: . } }";
+    let public = ["frontend shop-frontend.b.org -", "landing shop-landing.b.org -"];
+    assert_eq!(addresses(&plan(yaml, &[DOCKERFILE])), public);
+}
+
+#[test]
+fn an_app_gets_the_login_of_its_database_and_browsers_the_address_behind_a_port() {
+    let yaml = "services:
+  db: { image: postgres, environment: ['POSTGRES_USER=$PG_USER', 'POSTGRES_PASSWORD=${PG_PASS:-change-me}'] }
+  engine: { build: ., expose: [7130] }
+  web:
+    build: { context: ., args: ['DATA_URL=${DATA_URL:-http://203.0.113.7:7130/v1}'] }
+    environment: ['DB_USERNAME=${DB_USERNAME:-other}', 'DB_PASSWORD=$DB_PASSWORD', 'ANON_KEY=$ANON_KEY']";
+    let project = plan(yaml, &[DOCKERFILE]);
+    let (web, db) = (service(&project, "web").variables(), service(&project, "db").variables());
+    assert_eq!((&web["DB_USERNAME"], &web["DB_PASSWORD"]), (&db["POSTGRES_USER"], &db["POSTGRES_PASSWORD"]));
+    assert_eq!(db["POSTGRES_PASSWORD"], project.generated["PG_PASS"]);
+    assert_eq!(with_source(&project, ValueSource::Missing), ["ANON_KEY"]);
+    let url = project.values.iter().find(|value| value.name == "DATA_URL").unwrap();
+    assert_eq!(url.detail, "https://shop-engine.b.org/v1");
 }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::addresses::Route;
 use super::labels::Labels;
+use super::route::Route;
 use super::{is_among, rule};
 use crate::compose::Values;
 
@@ -12,7 +12,7 @@ const PUBLIC_ENTRY_POINTS: &str = "web websecure web-secure http https http3";
 /// Coolify and Dokploy define these.
 const KNOWN_MIDDLEWARES: &str = "gzip redirect-to-https";
 /// Balancers do this themselves, or it makes no difference to who gets in.
-const HARMLESS: &str = "compress redirectscheme buffering retry errors contenttype circuitbreaker grpcweb";
+const HARMLESS: &str = "compress redirectscheme retry errors contenttype circuitbreaker grpcweb";
 /// Of chains within chains.
 const MAX_DEPTH: usize = 8;
 
@@ -116,6 +116,10 @@ impl Reader<'_> {
             self.out.notes.push(format!("its router {name} is ignored, as it needs more than host names and paths"));
             return false;
         };
+        if text.contains("HostRegexp") && !effects.redirects_to_https {
+            let note = "gets one host name for its pattern; `pontoon domain create` adds others, and wildcards";
+            self.out.notes.push(format!("its router {name} {note}"));
+        }
         self.out.has_open_routes |= !effects.is_guarded && !effects.redirects_to_https && !leads_elsewhere;
         let port = self.port_of(target.as_ref());
         for rule::Match { host, path, excluded } in matches.into_iter().filter(|_| !leads_elsewhere) {
@@ -180,7 +184,7 @@ impl Reader<'_> {
                         }
                     }
                 }
-                "ratelimit" | "inflightreq" => self.out.notes.push(format!(
+                "ratelimit" | "inflightreq" | "buffering" => self.out.notes.push(format!(
                     "the limit {name} is not carried over; `pontoon http set` has limits for the whole service"
                 )),
                 "headers" if !removes_header => self.out.notes.push(format!("the headers of {name} are not set")),

@@ -6,14 +6,14 @@ use pontoon_api::projects::PlannedValue;
 use pontoon_api::states::ValueSource;
 
 use super::addresses::Hosts;
-use super::example::is_placeholder;
+use super::example::{is_placeholder, port_of_machine};
 use super::front::Listener;
 use super::own_address::OwnAddress;
 use super::secrets::{self, Secret};
-use super::stores::{Connection, Store};
+use super::stores::{self, Connection, Store};
 use super::survey::{Given, Survey, Use};
 use super::{is_among, words};
-use crate::compose::references::Rule;
+use crate::compose::references::{Rule, in_text};
 use crate::compose::{Values, Variables};
 
 /// Takes the place of a missing value, so that the rest of the plan can be shown. It passes as a tag and as a port.
@@ -163,6 +163,9 @@ impl Variable<'_> {
             (Given::Nothing, _) if let Some(text) = self.default_of_template() => {
                 Some(Fill::Text { text: text.to_owned(), example: None })
             }
+            (Given::Nothing, _) if let Some(text) = self.login_of_store() => {
+                Some(Fill::Text { text: text.to_owned(), example: None })
+            }
             (Given::Nothing, Some(secret)) => self.fill_secret(&secret),
             (Given::Nothing, None) if self.may_generate() => self.fill_setting(),
             (Given::Nothing, None) => self.required(),
@@ -192,6 +195,16 @@ impl Variable<'_> {
         })
     }
 
+    /// The app and its database must agree, also if each has a variable of its own.
+    fn login_of_store(&self) -> Option<&str> {
+        let (store, text) = stores::login_of(self.name, &self.survey.stores)?;
+        let is_shared = self.uses.iter().any(|one| one.service.as_ref() == Some(&store.service));
+        let references = in_text(text);
+        let store_has_default = references.is_empty() || references.iter().any(|(one, _)| one.default().is_some());
+        let has_own_value = self.default().is_some() && store_has_default;
+        (self.may_generate() && !is_shared && !has_own_value).then_some(text)
+    }
+
     /// Whether the file uses it without a default.
     fn is_needed(&self) -> bool {
         self.uses.iter().any(|one| matches!(one.rule, Rule::Plain | Rule::Required(_)))
@@ -211,7 +224,9 @@ impl Variable<'_> {
         let options = self.survey.source.options;
         let services = BTreeSet::from_iter(self.uses.iter().filter_map(|one| one.service.as_deref()));
         let why = format!("{why}, for {}", Vec::from_iter(services).join(", "));
-        self.required().or(Some(match self.is_needed() && !options.leaves_secrets_empty {
+        let is_login = self.name == "DB_PASSWORD" && self.survey.example.get("DB_HOST").is_some();
+        let is_listed = self.uses.iter().any(|one| one.is_of_env_file) && (is_login || self.name == "DATABASE_URL");
+        self.required().or(Some(match (self.is_needed() || is_listed) && !options.leaves_secrets_empty {
             true => Fill::Missing { source: ValueSource::Missing, why },
             false => Fill::Empty,
         }))
@@ -226,9 +241,13 @@ impl Variable<'_> {
                 false => self.missing("a secret from elsewhere"),
             };
         };
-        // The file may repeat it, as in a URL. Nobody outside reaches a database.
+        // The file may repeat it, as in a URL. A database's password must also be that of its clients.
         let repeats = self.survey.count(default) > self.survey.count(&format!("-{default}}}"));
-        let is_known_to_all = secrets::is_weak(default) && !secret.is_of_store() && !(repeats && default.len() > 8);
+        let is_only_here = self.survey.count(default) == self.survey.count(&format!("{{{}:-{default}}}", self.name));
+        let is_known_to_all = match secret.is_of_store() {
+            true => is_only_here && is_placeholder(default) && !default.contains('$'),
+            false => secrets::is_weak(default) && !(repeats && default.len() > 8),
+        };
         (may_generate && is_known_to_all).then(|| Fill::Generated(secret.generate()))
     }
 
@@ -236,11 +255,12 @@ impl Variable<'_> {
         let (default, sample) = (self.default(), self.survey.example.get(self.name));
         let shape = default.or(sample.map(|sample| sample.value.as_str())).filter(|text| !text.is_empty());
         let is_listed = shape.is_some() && self.uses.iter().any(|one| one.is_of_env_file);
-        let is_open = self.is_needed() || default.map_or(is_listed, |word| !word.contains('$') && is_placeholder(word));
+        let is_example = |word: &str| !word.contains('$') && (is_placeholder(word) || port_of_machine(word).is_some());
+        let is_open = self.is_needed() || default.map_or(is_listed, is_example);
         let is_of_template = self.survey.source.options.template.is_some();
         let address = OwnAddress::named(self.name, shape, self.uses, self.survey).filter(|_| !is_of_template);
         let otherwise = match default {
-            Some(text) if self.is_needed() && self.survey.is_of_coolify() => {
+            Some(text) if self.is_needed() && (self.survey.is_of_coolify() || self.survey.source.is_for_platform()) => {
                 Some(Fill::Text { text: text.to_owned(), example: None })
             }
             None if is_open && !is_of_template => self.fill_without_default(),
