@@ -41,7 +41,7 @@ pub enum Command {
     Import(import::ImportArgs),
     /// Deploy from a repository or with `git push`, and preview pull requests
     #[command(subcommand)]
-    Git(git::Verb),
+    Git(Box<git::Verb>),
     /// Deploy apps from the catalogues of Coolify and Dokploy
     #[command(subcommand)]
     Template(template::Verb),
@@ -84,7 +84,7 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
         },
         Command::Settings(verb) => Session::run(global, async |session| settings::run(session, verb).await),
         Command::Import(args) => import::run(global.output, &args),
-        Command::Git(verb) => Session::run(global, async |session| git::run(session, verb).await),
+        Command::Git(verb) => Session::run(global, async |session| git::run(session, *verb).await),
         Command::Template(verb) => Session::run(global, async |session| template::run(session, verb).await),
         Command::Registry(verb) => Session::run(global, async |session| registry::run(session, verb).await),
         Command::Build(verb) => Session::run(global, async |session| build::run(session, verb).await),

@@ -36,10 +36,26 @@ impl Reference {
 
 /// In all texts of a document.
 pub(crate) fn references(value: &Value) -> Vec<Reference> {
+    reached(value, &|_| false)
+}
+
+/// Without those in the default of a variable that has a value, which nothing looks at.
+pub(super) fn reached(value: &Value, has_value: &dyn Fn(&str) -> bool) -> Vec<Reference> {
+    let of_text = |text| {
+        let (mut found, mut from) = (Vec::new(), 0);
+        for (reference, place) in in_text(text) {
+            if place.start < from {
+                continue;
+            }
+            from = if reference.rule != Rule::Switch && has_value(&reference.name) { place.end } else { from };
+            found.push(reference);
+        }
+        found
+    };
     match value {
-        Value::String(text) => in_text(text).into_iter().map(|(reference, _)| reference).collect(),
-        Value::Array(items) => items.iter().flat_map(references).collect(),
-        Value::Object(entries) => entries.values().flat_map(references).collect(),
+        Value::String(text) => of_text(text),
+        Value::Array(items) => items.iter().flat_map(|item| reached(item, has_value)).collect(),
+        Value::Object(entries) => entries.values().flat_map(|item| reached(item, has_value)).collect(),
         _ => Vec::new(),
     }
 }

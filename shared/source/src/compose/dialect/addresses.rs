@@ -13,9 +13,10 @@ use super::exposure::{Address, Exposure};
 use super::front::{self, Listener};
 use super::labels::Labels;
 use super::route::{Route, owner_of, stand_in_within};
+use crate::compose::document::Source;
 use crate::compose::{Node, Options, app_name, ports, service};
 
-const CHOSEN: &str = "that was chosen";
+pub(super) const CHOSEN: &str = "that was chosen";
 
 pub(super) struct Assigned {
     pub(super) exposures: BTreeMap<String, Exposure>,
@@ -27,6 +28,7 @@ pub(super) struct Assigned {
 
 pub(super) struct Hosts<'a> {
     options: &'a Options,
+    is_for_platform: bool,
     routes: Vec<Route>,
     /// By stand-in: the default of its variable.
     preferred: BTreeMap<String, String>,
@@ -37,9 +39,11 @@ pub(super) struct Hosts<'a> {
 }
 
 impl<'a> Hosts<'a> {
-    pub(super) fn new(options: &'a Options) -> Self {
+    pub(super) fn new(source: &Source<'a>) -> Self {
+        let (options, is_for_platform) = (source.options, source.is_for_platform());
         let routes = options.template.iter().flat_map(|template| template.routes.clone()).collect();
-        Self { options, routes, preferred: BTreeMap::new(), assigned: BTreeMap::new(), addresses: Vec::new() }
+        let (preferred, assigned, addresses) = Default::default();
+        Self { options, is_for_platform, routes, preferred, assigned, addresses }
     }
 
     /// A host name that takes the place of one that is not known yet.
@@ -206,16 +210,19 @@ impl<'a> Hosts<'a> {
         }
         let unknown = all.private.iter().filter(|name| !names.contains(&name.as_str()));
         notes.extend(unknown.map(|name| format!("{name} is to stay private, but the file has no such service")));
-        let proposed = fronts.into_iter().chain(called).filter(|_| options.proposes);
+        let proposed = fronts.iter().copied().chain(called).filter(|_| options.proposes);
         let proposed = proposed.filter(|name| !has_route(name) && !all.private.contains(*name));
         let public = proposed.map(|name| PublicService::named(name)).collect();
         // Such a file has said what visitors get. Its tools have `ports` for those who develop or run the app.
+        let has_own_front = listeners.iter().any(|one| one.is_own && has_route(&one.service)) || !fronts.is_empty();
+        let has_said = !declared.is_empty() || self.is_for_platform && has_builds && has_own_front;
         let is_tool = |(name, node): &&(String, Node)| {
-            let is_wanted = declared.contains(name) || called.contains(name);
+            let is_own =
+                !node.value["build"].is_null() || listeners.iter().any(|one| one.is_own && one.service == *name);
             let is_chosen = all.public.iter().any(|choice| choice.service == *name);
-            has_route(name) && !is_wanted && !is_chosen && node.value["build"].is_null()
+            has_route(name) && !is_own && !is_chosen && !declared.contains(name) && !called.contains(name)
         };
-        let tools = services.iter().filter(is_tool).filter(|_| options.proposes && !declared.is_empty());
+        let tools = services.iter().filter(is_tool).filter(|_| options.proposes && has_said);
         let private = tools.map(|(name, _)| name.clone()).collect();
         all.merge(&AddressChoices { public, private });
         all.merge(&new);

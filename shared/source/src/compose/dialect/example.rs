@@ -25,7 +25,7 @@ const OF_MAIN_FILE: [&str; 10] = [
 const ENDINGS: [&str; 4] = ["example", "sample", "template", "dist"];
 /// Words that stand for a value that somebody must choose.
 const PLACEHOLDERS: &str = "your yours yourdomain mydomain example examples changeme changethis change replace \
-    replaceme placeholder todo here localhost ejemplo exemplo exemple seu sua votre";
+    replaceme placeholder todo here localhost ejemplo exemplo exemple seu sua votre seudominio tudominio meudominio";
 /// Variables with these words turn off a check, or show internals.
 const FOR_DEVELOPMENT: &str = "debug dev disable disabled skip bypass mock insecure demo test";
 

@@ -36,7 +36,7 @@ pub(super) struct Listener {
     pub(super) is_own: bool,
     is_proxy: bool,
     runs_proxy: bool,
-    joins_proxy_network: bool,
+    pub(super) joins_proxy_network: bool,
     needs: Vec<String>,
 }
 

@@ -65,7 +65,7 @@ pub(super) struct Reading {
 
 pub(super) fn read(source: &Source) -> anyhow::Result<Reading> {
     let survey = Survey::of(source)?;
-    let (mut fills, mut hosts) = (Fills::default(), Hosts::new(source.options));
+    let (mut fills, mut hosts) = (Fills::default(), Hosts::new(source));
     let declarations = coolify::read(&survey, &mut fills, &mut hosts);
     labels::find_host_variables(&survey, &mut fills, &mut hosts);
     fills.add_others(&survey);
@@ -79,7 +79,9 @@ pub(super) fn read(source: &Source) -> anyhow::Result<Reading> {
     let assigned = hosts.assign(&services, labels, (&listeners, &wanted), &mut notes)?;
 
     let resolved = fills.resolve(&survey, &hosts)?;
-    let is_private = |name: &String| !assigned.exposures.contains_key(name) && !assigned.withheld.contains_key(name);
+    let is_free = |name: &String| assigned.withheld.get(name).is_none_or(|why| why == addresses::CHOSEN);
+    let is_private = |name: &String| !assigned.exposures.contains_key(name) && is_free(name);
+    notes.extend(resolved.note_about_other_hosts());
     let mut used = survey.variables.used();
     used.iter_mut().for_each(|(name, has_value)| *has_value &= !resolved.all.contains_key(name));
     Ok(Reading {

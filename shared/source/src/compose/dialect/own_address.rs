@@ -50,18 +50,18 @@ impl OwnAddress {
         let is_front = last.starts_with("ORIGIN") || before.iter().any(|word| is_among(word, OF_FRONT));
         let is_plain = |word: &String| [FOR_BROWSERS, NEUTRAL, OF_FRONT].iter().any(|list| is_among(word, list));
         before.retain(|word| !is_plain(word) && !project.contains(word));
-        let user = uses.iter().find_map(|one| one.service.clone());
+        let is_app = |name: &String| survey.stores.iter().all(|store| store.service != *name);
+        let user = uses.iter().filter_map(|one| one.service.clone()).find(is_app);
         let at_port = sample.and_then(port_of_machine).and_then(|port| service_at(port, survey));
         let at_port = at_port.filter(|_| is_for_browsers || is_front);
         let is_named = at_port.is_some() && !is_front || !before.is_empty();
-        let has_no_other_value = sample.is_none_or(is_placeholder);
+        let is_inside = sample.is_some_and(|url| !is_placeholder(url) && !url.starts_with("https://"));
         let service = match &before[..] {
             _ if at_port.is_some() => at_port,
             [] if variable == "AUTH_URL" && survey.service("auth").is_some() => return None,
             [] => user.filter(|_| is_allowed_hosts || !is_front && !is_for_browsers && !is_host),
             // Otherwise it may be the address at which another service reaches it.
-            [word] if is_for_browsers || is_host => Some(service_called(word, survey)?),
-            [word] if has_no_other_value && variable.ends_with("_BASE_URL") => Some(service_called(word, survey)?),
+            [word] if is_for_browsers || is_host || !is_inside => Some(service_called(word, survey)?),
             _ => return None,
         };
         let path = sample.and_then(|sample| sample.split([',', '"']).find_map(|url| url.split_once("://")));
@@ -81,7 +81,10 @@ impl OwnAddress {
     /// The service that browsers call at this address.
     pub(super) fn called<'a>(&self, listeners: &'a [Listener]) -> Option<&'a Listener> {
         let named = self.service.as_ref().filter(|_| self.is_named && self.is_for_browsers)?;
-        listeners.iter().find(|listener| listener.service == *named)
+        // The platform's proxy reaches only those in its network.
+        let is_reached =
+            |one: &&Listener| one.joins_proxy_network || !listeners.iter().any(|one| one.joins_proxy_network);
+        listeners.iter().find(|listener| listener.service == *named).filter(is_reached)
     }
 
     pub(super) fn value(&self, hosts: &Hosts) -> Option<String> {

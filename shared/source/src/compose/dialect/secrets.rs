@@ -8,7 +8,7 @@ use super::survey::{Survey, Use};
 use super::{is_among, product_of, random, words};
 use crate::compose::references::Rule;
 
-const PASSWORDS: &str = "password pass passwd pwd pgpassword";
+const PASSWORDS: &str = "password pass passwd pwd pw pgpassword";
 const KEYS: &str = "secret secrets key keys apikey token salt pepper passphrase credentials iv";
 /// They may follow one of those.
 const FORMS: &str = "base base64 b64 hex hash sha256 sha512 value id";
@@ -24,9 +24,9 @@ const OF_APP: &str = "app api access admin administrator auth authjs better next
     dashboard default django flask rails laravel encryption encrypt gf security hmac initial internal jwt master \
     metrics owner payload refresh revalidate revalidation root seed server service session setup shared signing super \
     superadmin superuser transfer user web worker otp totp reset verification link strapi fernet preview \
-    creds";
+    creds operator demo";
 /// Wherever one of these precedes the last word, the app makes and checks the secret itself.
-const PURPOSES: &str = "jwt session cookie csrf encryption aes fernet admin superuser internal cron";
+const PURPOSES: &str = "jwt session cookie csrf encryption aes fernet admin superuser internal cron signing";
 const GENERATORS: [&str; 5] = ["openssl rand", "token_urlsafe", "token_hex", "randombytes", "random"];
 /// A default with one of these is meant to be replaced.
 const WEAK: [&str; 9] = ["change", "replace", "your", "example", "insecure", "dev", "secret", "admin", "password"];
@@ -93,9 +93,9 @@ impl<'a> Secret<'a> {
         if before.iter().any(|word| is_among(word, "db database postgres pg mysql redis mongo elasticsearch")) {
             return false;
         }
-        let own = self.own_words();
+        let (own, purpose) = (self.own_words(), before.iter().rfind(|word| !is_among(word, KEYS)));
         before.iter().all(|word| is_among(word, OF_APP) || is_among(word, KEYS) || own.contains(word))
-            || before.last().is_some_and(|word| is_among(word, PURPOSES)) && kind != "TOKEN"
+            || purpose.is_some_and(|word| is_among(word, PURPOSES)) && kind != "TOKEN"
             || self.name.ends_with("_AUTH_SECRET")
             || is_among(&kind, "salt pepper")
             || GENERATORS.iter().any(|generator| self.hint.contains(generator))

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::example::{self, Example};
 use super::stores::Store;
 use crate::compose::document::Source;
-use crate::compose::references::{Reference, Rule, references};
+use crate::compose::references::{Reference, Rule, reached};
 use crate::compose::{Node, Values, Variables, env_file};
 
 /// Where a variable is used.
@@ -102,8 +102,11 @@ impl<'a> Survey<'a> {
         self.services.iter().map(|(_, node)| node.value.to_string().matches(text).count()).sum()
     }
 
+    fn references(&self, value: &Value) -> Vec<Reference> {
+        reached(value, &|name| self.variables.peek(name).is_some_and(|value| !value.is_empty()))
+    }
+
     fn add(&mut self, service: Option<&str>, key: Option<&str>, found: Vec<Reference>) {
-        // The default of a variable that is set is not looked at.
         for Reference { name, rule } in found.into_iter().filter(|one| self.variables.was_used(&one.name).is_some()) {
             let (service, key) = (service.map(str::to_owned), key.map(str::to_owned));
             self.uses.entry(name).or_default().push(Use {
@@ -118,9 +121,10 @@ impl<'a> Survey<'a> {
 
     fn add_service(&mut self, name: &str, mut service: Node) {
         let mut build = service.take("build");
-        let of_build = references(&build.value["args"]);
+        let own = BTreeSet::from_iter(entries(service.clone().take("environment")).into_iter().map(|(key, _)| key));
+        let of_build = self.references(&build.value["args"]);
         for (key, value) in [service.take("environment"), build.take("args")].into_iter().flat_map(entries) {
-            let mut found = references(&value.value);
+            let mut found = self.references(&value.value);
             if !value.is_set() {
                 self.variables.get(&key);
                 found.push(Reference { name: key.clone(), rule: Rule::Default(String::new()) });
@@ -130,36 +134,40 @@ impl<'a> Survey<'a> {
         for Reference { name, .. } in of_build {
             self.uses.get_mut(&name).into_iter().flatten().for_each(|one| one.is_of_build = true);
         }
-        self.add(Some(name), None, required(references(&service.take("image").value), "it is part of an image's name"));
+        self.add(
+            Some(name),
+            None,
+            required(self.references(&service.take("image").value), "it is part of an image's name"),
+        );
         for (key, value) in
             [service.take("labels"), service.take("deploy").take("labels")].into_iter().flat_map(entries)
         {
-            let found = references(&value.value);
+            let found = self.references(&value.value);
             let is_guard = super::labels::says_who_gets_in(&key);
             self.add(Some(name), None, if is_guard { required(found, "it says who gets in") } else { found });
         }
         for file in service.take("env_file").items() {
-            self.add_env_file(name, file);
+            self.add_env_file(name, file, &own);
         }
-        self.add(Some(name), None, [service, build].iter().flat_map(|rest| references(&rest.value)).collect());
+        self.add(Some(name), None, [service, build].iter().flat_map(|rest| self.references(&rest.value)).collect());
     }
 
     /// Only those that a service has.
     fn add_secrets(&mut self, top: &Node) {
         for kind in ["secrets", "configs"] {
             for (name, definition) in entries(top.clone().take(kind)) {
-                self.add(None, None, references(&definition.value));
+                self.add(None, None, self.references(&definition.value));
                 let Some(variable) = definition.value["environment"].as_str() else { continue };
                 self.variables.get(variable);
                 let rule = Rule::Required(format!("it is the value of {}", definition.path));
                 self.add(None, Some(&name), vec![Reference { name: variable.to_owned(), rule }]);
             }
         }
-        self.add(None, None, references(&top.value["volumes"]));
+        self.add(None, None, self.references(&top.value["volumes"]));
     }
 
     /// Coolify and Dokploy write `.env` from the variables in their web page, so a repository has only its example.
-    fn add_env_file(&mut self, service: &str, mut file: Node) {
+    fn add_env_file(&mut self, service: &str, mut file: Node, overridden: &BTreeSet<String>) {
         let Source { tree, folder, options, .. } = self.source;
         let Ok(path) = file.take_or_self("path").required().map(|name| tree.resolve(&folder.join(name))) else {
             return;
@@ -180,7 +188,7 @@ impl<'a> Survey<'a> {
         values.iter().flatten().for_each(|(name, _)| self.variables.note_use(name, true));
         let lost = options.local_variables.iter().filter(|name| values.is_none() && self.given(name) == Given::Nothing);
         let lost = lost.map(|name| (name.clone(), Rule::Required("its last deploy got it from an env file".into())));
-        let listed = names.iter().map(|name| (name.clone(), Rule::Default(String::new())));
+        let listed = names.difference(overridden).map(|name| (name.clone(), Rule::Default(String::new())));
         for (name, rule) in Vec::from_iter(listed.chain(lost)) {
             let (service, key) = (Some(service.to_owned()), Some(name.clone()));
             self.uses.entry(name).or_default().push(Use {

@@ -81,7 +81,7 @@ fn routers_share_a_host_name_and_its_variable_follows_the_chosen_one() {
     let expected = ["api shop-web.b.org/api 3000 stripped", "api ws.shop-web.b.org 3001", "web shop-web.b.org 5173"];
     assert_eq!((addresses(&project), &project.notes), (expected.map(String::from).into(), &Vec::new()));
     assert_eq!(service(&project, "web").variables()["ORIGIN"], "https://shop-web.b.org");
-    assert!(service(&project, "api").manifest.contains("other_ports = [3001]"));
+    assert!(service(&project, "api").manifest.contains("other_ports = [3000]"));
 
     let project = try_with(&Options { choices: choices(&["=s.io"], &[]), ..new_project() }, ROUTED, &[]).unwrap();
     assert_eq!(addresses(&project), ["api s.io/api 3000 stripped", "api ws.s.io 3001", "web s.io 5173"]);
@@ -403,4 +403,16 @@ fn an_app_gets_the_login_of_its_database_and_browsers_the_address_behind_a_port(
     assert_eq!(with_source(&project, ValueSource::Missing), ["ANON_KEY"]);
     let url = project.values.iter().find(|value| value.name == "DATA_URL").unwrap();
     assert_eq!(url.detail, "https://shop-engine.b.org/v1");
+}
+
+#[test]
+fn the_urls_of_an_example_do_not_lead_to_its_author_unnoticed() {
+    let yaml = "services:
+  web: { build: ., ports: [3000], env_file: .env, environment: { DATABASE_URL: 'sqlite:///data/db' } }
+  api: { build: ., ports: [3000] }";
+    let example = "API_URL=https://api.author.io\nCDN_URL=https://cdn.author.io/x\nDATABASE_URL=\n";
+    let project = plan(yaml, &[DOCKERFILE, (".env.example", example)]);
+    assert_eq!(service(&project, "web").variables()["API_URL"], "https://shop-api.b.org");
+    assert_eq!(project.notes, ["as in the example, these lead to other hosts: CDN_URL (cdn.author.io)"]);
+    assert!(project.check_values().is_ok());
 }

@@ -106,6 +106,17 @@ impl Fills {
 }
 
 impl Resolved {
+    /// An example may name its author's servers.
+    pub(super) fn note_about_other_hosts(&self) -> Option<String> {
+        let copied = self.shown.iter().filter(|value| value.source == ValueSource::Example);
+        let is_own =
+            |url: &str| self.shown.iter().any(|one| one.source == ValueSource::Address && url.contains(&one.detail));
+        let urls = copied.filter_map(|value| self.all.get_key_value(&value.name));
+        let urls = urls.filter(|(_, url)| url.starts_with("https://") && !is_own(url));
+        let hosts = Vec::from_iter(urls.filter_map(|(name, url)| Some(format!("{name} ({})", url.split('/').nth(2)?))));
+        (!hosts.is_empty()).then(|| format!("as in the example, these lead to other hosts: {}", hosts.join(", ")))
+    }
+
     fn add(&mut self, name: &str, fill: &Fill, hosts: &Hosts, known: &Variables) -> anyhow::Result<()> {
         let address = |host: &str, is_url: bool| if is_url { hosts.url_of(host) } else { host.to_owned() };
         let shown = |value: String| (Some(value.clone()), Some((ValueSource::Address, value)));
@@ -224,7 +235,7 @@ impl Variable<'_> {
         let options = self.survey.source.options;
         let services = BTreeSet::from_iter(self.uses.iter().filter_map(|one| one.service.as_deref()));
         let why = format!("{why}, for {}", Vec::from_iter(services).join(", "));
-        let is_login = self.name == "DB_PASSWORD" && self.survey.example.get("DB_HOST").is_some();
+        let is_login = is_among(self.name, "DB_HOST DB_PASSWORD") && self.survey.example.get("DB_HOST").is_some();
         let is_listed = self.uses.iter().any(|one| one.is_of_env_file) && (is_login || self.name == "DATABASE_URL");
         self.required().or(Some(match (self.is_needed() || is_listed) && !options.leaves_secrets_empty {
             true => Fill::Missing { source: ValueSource::Missing, why },
@@ -291,7 +302,7 @@ impl Variable<'_> {
         match connection.store(&self.survey.stores) {
             Some(store) if connection.is_url => Some(Fill::Connection { store: store.clone(), sample }),
             Some(store) => Some(Fill::Text { text: store.service.clone(), example: None }),
-            None => from_example.or_else(|| self.missing("a database elsewhere")),
+            None => from_example.filter(|_| connection.is_url).or_else(|| self.missing("a database elsewhere")),
         }
     }
 
