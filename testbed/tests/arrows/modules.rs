@@ -25,7 +25,7 @@ const SERVER: &[&[&str]] = &[
     &["peers", "network", "sealing", "error", "tasks", "trust", "leader", "sessions", "history", "rest"],
     // The features.
     &["access", "accounts"],
-    &["machines", "apps", "scaling", "builds", "traffic", "data", "projects", "setup", "git_sync"],
+    &["machines", "apps", "scaling", "builds", "traffic", "data", "git_sync", "projects", "setup"],
     &["observability", "operations"],
     // What wires them.
     &["dry_run", "peer_service", "router", "node", "fixture"],

@@ -1,6 +1,5 @@
 //! `pontoon deploy compose.yaml`
 
-pub(crate) mod addresses;
 pub(crate) mod follow;
 pub(super) mod plan;
 pub(super) mod which_file;

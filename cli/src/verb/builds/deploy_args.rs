@@ -1,5 +1,7 @@
 //! What `pontoon deploy` was asked to do.
 
+mod addresses;
+
 use std::path::PathBuf;
 
 use clap::Args;
@@ -7,8 +9,8 @@ use pontoon_api::PreviewSettings;
 use pontoon_api::apps::side_release::SetSideRelease;
 use pontoon_model::{ProcessName, SettingKey};
 
+pub(crate) use self::addresses::AddressArgs;
 use super::canary::CanaryShare;
-use super::compose::addresses::AddressArgs;
 use crate::args::AppArg;
 use crate::confirm::can_ask;
 use crate::error::Usage;

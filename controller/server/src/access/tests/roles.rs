@@ -89,6 +89,7 @@ fn body(endpoint: Endpoint) -> Option<Value> {
         Endpoint::CreateApp | Endpoint::CreateService => json!({"name": "new", "project": "team"}),
         Endpoint::SetUpApp => json!({"app": "shop"}),
         Endpoint::DeployTemplate => json!({"source": "none", "template": "none"}),
+        Endpoint::InspectGitProject => json!({"repository": {"url": "none"}}),
         Endpoint::SetMember => json!({"role": "viewer"}),
         Endpoint::SetProjectSecondCopies | Endpoint::SetAppSecondCopies => json!({"enabled": true}),
         Endpoint::LockProject => json!({"locked": false}),
