@@ -64,8 +64,10 @@ pub(crate) async fn change(
         caller.check_admin("")?;
     }
     body.set.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
+    pontoon_source::compose::check_choices(&body.addresses).map_err(|why| ApiError::invalid(why.to_string()))?;
     let change = |state: &State| {
         caller.check_project(state, &name)?;
+        state.project(&name).map_or(Ok(()), |project| check_public_services(project, &body.addresses))?;
         if body.set.is_empty() && body.grant.is_empty() {
             find_project(state, &name)?;
         }
@@ -100,6 +102,15 @@ pub(crate) async fn change(
         own.for_each(|key| answer.overridden.entry(app.name.clone()).or_default().push(key.clone()));
     }
     Ok(Applied { index, body: answer })
+}
+
+/// The next deploy would drop a choice for a service that the file lacks. Before the first one, none is known.
+fn check_public_services(project: &model::Project, choices: &model::AddressChoices) -> ApiResult<()> {
+    let is_unknown = |name: &&String| !name.is_empty() && !project.services.contains_key(*name);
+    let unknown = choices.public.iter().map(|choice| &choice.service).find(is_unknown);
+    let Some(name) = unknown.filter(|_| !project.services.is_empty()) else { return Ok(()) };
+    let known = Vec::from_iter(project.services.keys().map(String::as_str)).join(", ");
+    Err(ApiError::invalid(format!("there is no service {name:?}; the project has {known}. Deploy a new one first")))
 }
 
 /// The apps that get the project's variables.

@@ -3,6 +3,7 @@
 //!
 //! Errors are only ever shown to people, so they are `anyhow`'s, whose contexts give the place in the file.
 
+mod choices;
 mod container;
 pub(crate) mod dialect;
 mod document;
@@ -39,6 +40,7 @@ use pontoon_api::projects::PlannedValue;
 use pontoon_model::{AddressChoices, CopySettings, Failover, Link, Privilege, ProjectName, slug};
 use serde_json::json;
 
+pub use choices::check_choices;
 pub use dialect::{Address, Exposure, HostNames};
 pub use files::{LIST as FILE_LIST, SEPARATOR as FILE_SEPARATOR};
 pub use find::{Found, is_compose_name};

@@ -92,7 +92,8 @@ async fn before(client: &Client, args: &DeployArgs, found: &Found) -> anyhow::Re
         }
         let mut files = named.iter().filter(|(_, own)| own == name).map(|(file, _)| *file);
         let file = project.compose.file.as_ref().or(found.usual()).filter(|kept| files.any(|file| file == *kept));
-        let unknown = || format!("the project {name} exists; name its compose file, as in `pontoon deploy FILE`");
+        let advice = "add --app NAME for a new one, or name the file to deploy to it, as in `pontoon deploy FILE`";
+        let unknown = || format!("the project {name} exists, with another compose file; {advice}");
         return Ok(Before::With(file.with_context(unknown)?.clone()));
     }
     let Some(app) = app else { return Ok(Before::Never) };

@@ -20,11 +20,9 @@ pub struct AddressArgs {
 impl AddressArgs {
     pub(crate) fn choices(&self) -> anyhow::Result<AddressChoices> {
         let public = Vec::from_iter(self.public.iter().chain(&self.domain).cloned());
-        if let Some(both) = public.iter().find(|choice| self.private.contains(&choice.service)) {
-            let service = &both.service;
-            return Err(crate::error::Usage(format!("{service} cannot be both public and private; choose one")).into());
-        }
-        Ok(AddressChoices { public, private: self.private.iter().cloned().collect() })
+        let choices = AddressChoices { public, private: self.private.iter().cloned().collect() };
+        pontoon_source::compose::check_choices(&choices).map_err(|why| crate::error::Usage(why.to_string()))?;
+        Ok(choices)
     }
 }
 

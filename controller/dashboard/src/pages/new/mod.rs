@@ -195,9 +195,12 @@ async fn of_folder(mut form: Submitted, request: Request) -> Answer<Done> {
     let missing = || Failure::of_field("files", "Choose a folder that has files, or an archive.");
     let (archive, whole) = upload::source_and_project(&mut form, request).await?.ok_or_else(missing)?;
     let files = whole.as_ref().or(archive.as_ref().ok().filter(|archive| matches!(archive, Archive::File(_))));
-    if let Some((files, project)) = files.zip(form.optional("name")?).filter(|_| !form.is_on(compose::ONE_APP))
+    let name: Option<ProjectName> = form.optional("name")?;
+    let project = name.clone().unwrap_or_else(|| "unnamed".parse().expect("it is a name"));
+    if let Some(files) = files.filter(|_| !form.is_on(compose::ONE_APP) && (name.is_some() || whole.is_some()))
         && has_compose_file(&form, &project, files).await?
     {
+        name.ok_or_else(|| Failure::of_field("name", "Enter a name. A compose file needs one for its project."))?;
         compose::check_new(&form, &project).await?;
         return compose::deploy_files(&form, &project, Some(files), DeployProjectQuery::default()).await;
     }

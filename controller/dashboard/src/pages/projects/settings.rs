@@ -108,7 +108,7 @@ fn addresses_card(project: &ProjectName, AddressChoices { public, private }: &Ad
     ]);
     let list = |all: String| or_dash(Some(all).filter(|all| !all.is_empty()));
     let card = card("Addresses").about("Beyond what its compose file says.");
-    card.action(form.dialog("It takes effect with the next deploy.")).show(html! {
+    card.action(form.dialog("It adds to the choices so far, and takes effect with the next deploy.")).show(html! {
         dl.facts { (fact("Public", list(joined(public)))) (fact("Private", list(joined(private)))) }
     })
 }

@@ -86,3 +86,15 @@ async fn only_a_plan_proposes_a_file_and_an_address_and_later_deploys_keep_both(
     }
     assert_eq!(api.state().project(&parsed("wiki")).unwrap().compose.folder, Some(folder));
 }
+
+#[tokio::test]
+async fn choices_that_contradict_each_other_or_name_no_service_are_not_stored() {
+    let api = cluster().await;
+    assert_eq!(deploy(&api, TOKEN, SHARED_NAME).await.0, 200);
+    let (both, unknown) = (json!({"public": ["web"], "private": ["web"]}), json!({"public": ["nope"]}));
+    for (addresses, why) in [(both, "both public and private"), (unknown, "there is no service")] {
+        let body = serde_json::from_value(json!({ "addresses": addresses })).unwrap();
+        refused(&api.run(call::change_project(&parsed("wiki"), &body)).await, 400, why);
+    }
+    assert!(api.state().project(&parsed("wiki")).unwrap().compose.addresses.is_empty());
+}

@@ -14,7 +14,7 @@ use super::front::{self, Listener};
 use super::labels::Labels;
 use super::route::{Route, owner_of, stand_in_within};
 use crate::compose::document::Source;
-use crate::compose::{Node, Options, app_name, ports, service};
+use crate::compose::{Node, Options, app_name, check_choices, ports, service};
 
 pub(super) const CHOSEN: &str = "that was chosen";
 
@@ -200,6 +200,7 @@ impl<'a> Hosts<'a> {
             let Some(main) = main else { bail!("no service has an address yet; write the domain as SERVICE=HOST") };
             choice.service.clone_from(main);
         }
+        check_choices(&new)?;
         let known = Vec::from_iter(names.iter().copied().filter(|name| options.template.is_none() || has_route(name)));
         let mut named = new.public.iter().map(|choice| &choice.service).chain(&new.private);
         if let Some(name) = named.find(|name| !known.contains(&name.as_str())) {
