@@ -144,7 +144,7 @@ fn an_existing_app_keeps_its_version_and_its_lack_of_web_and_nothing_is_uploaded
         assert_eq!(text(&output.stderr), "");
         assert_eq!(
             controller.requests(),
-            ["", "/releases", "/settings"].map(|path| format!("GET /v1/apps/guestbook{path}"))
+            ["", "/releases", "/settings", "/env"].map(|path| format!("GET /v1/apps/guestbook{path}"))
         );
     }
 }

@@ -25,7 +25,7 @@ const SERVER: &[&[&str]] = &[
     &["peers", "network", "sealing", "error", "tasks", "trust", "leader", "sessions", "history", "rest"],
     // The features.
     &["access", "accounts"],
-    &["machines", "apps", "scaling", "builds", "traffic", "data", "git_sync", "projects", "setup"],
+    &["machines", "apps", "scaling", "builds", "traffic", "data", "projects", "setup", "git_sync"],
     &["observability", "operations"],
     // What wires them.
     &["dry_run", "peer_service", "router", "node", "fixture"],
@@ -73,7 +73,7 @@ const API: &[&[&str]] = &[
     // What features build on.
     &["escaped", "schema", "media", "states", "offer", "error", "problems", "changed"],
     // The features.
-    &["access", "accounts", "machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync"],
+    &["access", "accounts", "machines", "apps", "scaling", "builds", "traffic", "data", "git_sync", "projects"],
     &["observability", "operations"],
     // What joins them.
     &["dry_run", "manifest", "list", "query", "endpoint", "actions"],

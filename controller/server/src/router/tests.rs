@@ -28,6 +28,7 @@ fn example(parameter: &Value) -> String {
     let value = match (schema["enum"][0].as_str(), schema["type"].as_str()) {
         (Some(word), _) => word,
         (_, Some("boolean")) => "false",
+        _ if name(parameter) == "folder" => &"1".repeat(64),
         _ => "1",
     };
     format!("{}={value}", name(parameter))
