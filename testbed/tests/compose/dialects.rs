@@ -57,7 +57,13 @@ fn a_repository_for_dokploy_gets_its_routes_password_and_secrets_and_no_namesake
     let example = "APP_URL=http://localhost:3000\nJWT_SECRET=\n";
     let files = [(FILE, COMPOSE), (".env.example", example), ("Dockerfile", DOCKERFILE), ("app.py", APP)];
     let places = [tempfile::tempdir()?, tempfile::tempdir()?];
-    let folder = app::write(places[0].path(), "home", &files)?;
+    let repository = |place: &tempfile::TempDir| {
+        let folder = app::write(place.path(), "home", &files)?;
+        // With it, the folder would be one app.
+        std::fs::remove_file(folder.join("pontoon.toml"))?;
+        anyhow::Ok(folder)
+    };
+    let folder = repository(&places[0])?;
     let first = cluster.run_in(Some(&folder), &["deploy", "--yes"])?;
     ensure!(first.stderr.contains("(with the password of ann)"), "{}", first.stderr);
     first.ok()?;
@@ -71,7 +77,7 @@ fn a_repository_for_dokploy_gets_its_routes_password_and_secrets_and_no_namesake
     };
     answers("home-web.localhost", "/a", "3000 /a http://home-web.localhost", " 64")?;
     answers("home-web.localhost", "/api/a?b", "3000 /a?b api", " 0")?;
-    answers("home-api-3001.localhost", "/a", "3001 /a api", " 0")?;
+    answers("home-api.localhost", "/a", "3001 /a api", " 0")?;
     ensure!(cluster.get(0, "home-admin.localhost", "/")?.0 == 401);
 
     // A script needs neither the file's name nor --yes again.
@@ -79,10 +85,11 @@ fn a_repository_for_dokploy_gets_its_routes_password_and_secrets_and_no_namesake
     ensure!(again.stderr.contains("web is unchanged"), "{}", again.stderr);
     again.ok()?;
     cluster.run(&["restart", "--app", "home-api"])?.ok()?;
-    answers("home-api-3001.localhost", "/b", "3001 /b api", " 0")?;
+    answers("home-api.localhost", "/b", "3001 /b api", " 0")?;
+    answers("home-web.localhost", "/api/b", "3000 /b api", " 0")?;
     ensure!(cluster.json(&["project", "show", "home"])?["services"][0]["url"].is_null());
 
-    let namesake = app::write(places[1].path(), "home", &files)?;
+    let namesake = repository(&places[1])?;
     for words in [&["deploy", "--yes"][..], &["deploy", FILE]] {
         let refused = cluster.run_in(Some(&namesake), words)?.failed(1)?;
         ensure!(refused.contains("was not deployed from this folder"), "{refused}");
