@@ -30,7 +30,7 @@ use crate::runtime::docker::images::image::REPOSITORY;
 use crate::runtime::docker::images::logins::Logins;
 use crate::runtime::docker::images::{official, own_image, tags};
 use crate::runtime::docker::network::bridge::PROXY_VARIABLES;
-use crate::runtime::{BuildJob, RuntimeError};
+use crate::runtime::{BuildJob, RuntimeError, logins_in};
 
 /// That of Docker 23, whose BuildKit knows heredocs and `cgroup-parent`.
 const RECENT_API: ClientVersion = ClientVersion { major_version: 1, minor_version: 42 };
@@ -143,7 +143,7 @@ impl DockerRuntime {
             .await?
             .map_err(|error| format!("cannot read the source: {}", with_causes(&*error)))?;
         let mut parsed = Dockerfile::parse(&text).map_err(|why| in_dockerfile(path, why))?;
-        let logins = Logins::parse(job.spec.env.get(BuildSpec::REGISTRY_LOGINS).map(String::as_str))?;
+        let logins = Logins::parse(logins_in(&job.spec.env))?;
         let pulls =
             job.spec.runtime().refresh().is_some() || self.is_only_pulled_tag(path, &text, &logins, job).await?;
         let recipe = Recipe { path, context, arguments: arguments(&parsed, &job.spec), logins, pulls };
