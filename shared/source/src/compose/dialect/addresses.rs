@@ -154,7 +154,7 @@ impl<'a> Hosts<'a> {
                 self.routes.iter().any(|other| other.host == route.host && other.path == path)
             };
             if let Some(path) = route.excluded.iter().find(|path| !is_routed(path)) {
-                own.refuse(format!("its router keeps requests for {path} from it"));
+                own.refuse(format!("its Traefik rule excludes requests for {path}, which Pontoon cannot do"));
             }
             if format!("a.org{}", route.path).parse::<Domain>().is_err() || route.path.contains('{') {
                 own.refuse(format!("its route for {:.60} is no plain path", route.path));
@@ -377,7 +377,11 @@ impl<'a> Hosts<'a> {
         }
         for (service, exposure) in &mut all {
             let most = ContainerSettings::MOST_OTHER_PORTS.into();
-            ensure!(exposure.other_ports().len() <= most, "{service} can have addresses for {} ports", most + 1);
+            ensure!(
+                exposure.other_ports().len() <= most,
+                "{service} has addresses for too many ports; route at most {} of them",
+                most + 1
+            );
             let routes = self.routes.iter().filter(|route| route.service == *service);
             // Its default name must not open what the file's proxy would not have passed on.
             if options.reads_routes() && routes.clone().all(|route| !route.path.is_empty() && !route.strips_prefix) {

@@ -187,7 +187,9 @@ impl<'a> Survey<'a> {
         // A later deploy without the file must not replace what it has.
         values.iter().flatten().for_each(|(name, _)| self.variables.note_use(name, true));
         let lost = options.local_variables.iter().filter(|name| values.is_none() && self.given(name) == Given::Nothing);
-        let lost = lost.map(|name| (name.clone(), Rule::Required("its last deploy got it from an env file".into())));
+        let lost = lost.map(|name| {
+            (name.clone(), Rule::Required("the last deploy read it from an env file that is now missing".into()))
+        });
         let listed = names.difference(overridden).map(|name| (name.clone(), Rule::Default(String::new())));
         for (name, rule) in Vec::from_iter(listed.chain(lost)) {
             let (service, key) = (Some(service.to_owned()), Some(name.clone()));
